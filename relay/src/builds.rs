@@ -158,6 +158,12 @@ impl Builds {
         self.decoded_max
     }
 
+    /// Whether a background merge of the document is known to be too large, or to have crashed the process.
+    pub(crate) fn is_set_aside(&self, name: &DocumentName) -> bool {
+        self.set_aside.is_too_large(name, self.budget)
+            || self.set_aside.is_interrupted(name, self.budget)
+    }
+
     /// The bytes that are reserved now.
     pub(crate) fn reserved(&self) -> u64 {
         self.lanes.reserved()

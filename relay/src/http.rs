@@ -41,6 +41,7 @@ use self::origin::Origins;
 use self::proxy::{Remote, TrustedProxies};
 use crate::access::Access;
 use crate::auth;
+use crate::catalog::Catalog;
 use crate::pipeline::handle::Handle;
 use crate::settings::encryption::EncryptedNames;
 use crate::telemetry::metrics::Metrics;
@@ -91,6 +92,7 @@ pub(crate) struct HttpState {
     pub(crate) access: Option<Arc<Access>>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) api: Arc<Api>,
+    pub(crate) catalog: Arc<Catalog>,
     /// The state of the attachment routes; `None` if the relay has neither a data folder nor a bucket.
     pub(crate) attachments: Option<Arc<AttachmentApi>>,
     /// The TLS acceptor; `None` without TLS.
@@ -132,6 +134,7 @@ impl HttpState {
             .route("/sync", any(sync))
             .route("/api/documents", api::list_route())
             .route("/api/documents/{*name}", api::document_route())
+            .route("/api/changes", api::changes::route())
             .route("/api/revocations", api::revocations::route())
             .route("/api/attachments", any(api::attachments::handle))
             .route("/api/attachments/{*rest}", any(api::attachments::handle))
@@ -253,9 +256,14 @@ async fn refuse_forwarded(
     // error from the web app.
     let is_probe = matches!(request.uri().path(), "/healthz" | "/readyz")
         || (request.method() == Method::OPTIONS
-            && ["/api/attachments", "/api/documents/", "/api/history"]
-                .iter()
-                .any(|it| request.uri().path().starts_with(it)));
+            && [
+                "/api/attachments",
+                "/api/changes",
+                "/api/documents/",
+                "/api/history",
+            ]
+            .iter()
+            .any(|it| request.uri().path().starts_with(it)));
     if remote.forwarded && !is_probe {
         let message = "forwarded request refused because authentication is off; connect to localhost directly, or start the relay with --auth-issuer, --auth-key or --insecure-allow-anyone";
         tracing::warn!(address = %remote.address, "{message}");
@@ -275,6 +283,7 @@ async fn trace_request(
         "/healthz" | "/readyz" | "/metrics" => return next.run(request).await,
         "/sync" => "/sync",
         "/api/revocations" => "/api/revocations",
+        "/api/changes" => "/api/changes",
         "/api/documents" => "/api/documents",
         path if path.starts_with("/api/documents/") => "/api/documents/{name}",
         path if path.starts_with("/api/attachments") => "/api/attachments",

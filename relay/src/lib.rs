@@ -28,6 +28,7 @@ mod admin;
 mod attachments;
 mod auth;
 mod builds;
+mod catalog;
 mod expiry;
 mod history;
 mod http;

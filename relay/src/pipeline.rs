@@ -1,6 +1,7 @@
 //! The write path. One event loop owns the protocol state, and the threads in `committer` own the store. With a shared
 //! PostgreSQL database, the `database` module replaces `committer`.
 
+pub(crate) mod catalog_queue;
 pub(crate) mod committer;
 pub(crate) mod database;
 pub(crate) mod due;

@@ -7,6 +7,7 @@ mod file;
 mod paths;
 mod pattern;
 mod schema;
+mod summary;
 mod verdict;
 mod view;
 
@@ -23,6 +24,8 @@ pub(crate) use self::file::RulesFile;
 pub(crate) use self::file::{Read, parse};
 use self::pattern::Pattern;
 use self::schema::Schema;
+pub(crate) use self::summary::Selection;
+use self::summary::Summary;
 pub(crate) use self::verdict::{Budget, Objection, Plan};
 
 /// The claims of a token, as a map.
@@ -34,11 +37,13 @@ pub(crate) fn no_claims() -> Claims {
 }
 
 /// The content of a rules file.
+#[derive(Default)]
 pub(crate) struct Rules {
     sections: Vec<Arc<Section>>,
+    summaries: Vec<Summary>,
 }
 
-/// One `[[documents]]` table.
+/// A `[[documents]]` table with a schema or a rule.
 struct Section {
     names: Pattern,
     schema: Option<Schema>,
@@ -100,7 +105,11 @@ impl fmt::Display for Rules {
         write!(
             f,
             "patterns: {patterns}, schemas: {schemas}, rules: {rules}"
-        )
+        )?;
+        match self.summaries.len() {
+            0 => Ok(()),
+            summaries => write!(f, ", summaries: {summaries}"),
+        }
     }
 }
 

@@ -35,6 +35,7 @@ use self::storage::{Place, Writer};
 use crate::access::{Access, Sessions};
 use crate::attachments::replication::Replicator;
 pub use crate::auth::KeyError;
+use crate::catalog::task::ANSWERING_TASKS;
 use crate::expiry::Sweeper;
 use crate::http::HttpState;
 use crate::http::api::Api;
@@ -54,8 +55,8 @@ pub use crate::telemetry::otlp::OtlpError;
 use crate::telemetry::otlp::{Collector, Exporter, ReportSource};
 use crate::telemetry::traces::Traces;
 use crate::util::file_watch::{folder_removed, watch};
+use crate::webhook::Webhook;
 pub use crate::webhook::WebhookError;
-use crate::webhook::{Changed, Webhook};
 
 /// The time that connections get to close during shutdown.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
@@ -208,14 +209,8 @@ impl Server {
         let traces = has_traces.then(Traces::enabled).unwrap_or_default();
         let metrics = Arc::new(Metrics::traced(traces.clone()));
         let (token, identity) = (peers.token()?, setup::identity(config)?);
-        if sessions.is_some() {
-            setup::check_peer_token(config, options)?;
-        }
         let webhook = setup::webhook(config, &outbound)?;
-        let listeners = Listeners::open(config, identity.as_ref()).await?;
-        if sessions.is_none() {
-            check_exposure(config, &listeners)?;
-        }
+        let listeners = listen(config, options, identity.as_ref(), sessions.is_some()).await?;
 
         let settings = node_settings(config, options, relay, token, sessions.is_some());
         let (mut links, events) = Links::new(settings.limits.clone());
@@ -247,9 +242,11 @@ impl Server {
         let attachments = Box::pin(attachments).await?;
         let parts = opened.expiry(data, &budgets.builds, history).await?;
         let monitor = opened.monitor(data, &metrics, Announcement::new(relay, options));
-        let (writer, done) =
-            Box::pin(opened.start(options, &parts, &metrics, attachments.clone())).await?;
+        let (users, has_webhook) = ((&mut node, &budgets, &handle), webhook.is_some());
+        let catalog = opened.catalog(data, options, users, has_webhook).await?;
         let files = attachments.clone();
+        let purged = (files.clone(), Arc::clone(&catalog));
+        let (writer, done) = Box::pin(opened.start(options, &parts, &metrics, purged)).await?;
         let sweeper = Sweeper::new(parts, retention, handle.clone(), files, &metrics);
         tracing::info!(address = %listeners.address, %relay, documents = node.document_count(), peers = config.peers.len(), memory_mib = memory.total >> 20, "listening");
         let attachments =
@@ -266,6 +263,7 @@ impl Server {
             access,
             metrics,
             api: Arc::new(api),
+            catalog,
             attachments: attachments.map(|it| Arc::new(AttachmentApi::new(Arc::new(it)))),
             acceptor: identity.as_ref().map(Identity::acceptor),
             ending,
@@ -324,17 +322,16 @@ impl Server {
     async fn serve_until(self, shutdown: impl Future<Output = ()>) -> Result<(), ServeError> {
         let (stop_dialling, stopped) = signal::channel(None);
         let (http, end) = (self.http, self.end);
-        let metrics = Arc::clone(&http.metrics);
         let peer_states = PeerStates::default();
-        let changed = self.webhook.is_some().then(Arc::<Changed>::default);
+        let catalog = Arc::clone(&http.catalog);
         let mut tasks = JoinSet::new();
         let mut event_loop = EventLoop::new(
             self.node,
             self.writer.into_storage(&mut tasks),
             self.budgets,
             self.sessions,
-            Arc::clone(&metrics),
-            (changed.clone(), Arc::clone(&http.handle.due)),
+            Arc::clone(&http.metrics),
+            (Arc::clone(&catalog.queue), Arc::clone(&http.handle.due)),
             peer_states.clone(),
         );
         if !self.peers.is_empty() {
@@ -365,9 +362,7 @@ impl Server {
         if let Some(admin_socket) = self.admin_socket {
             tasks.spawn(admin_socket.serve());
         }
-        if let (Some(webhook), Some(changed)) = (self.webhook, changed) {
-            tasks.spawn(async move { webhook.run(&changed, &metrics).await });
-        }
+        follow_catalog(&mut tasks, &http, self.webhook);
         // The exporter outlives the other tasks, so that it can report the shutdown.
         let exporter = self.exporter.map(Exporter::start);
         let replicator = http.attachments.as_ref().map(|api| &api.replicator);
@@ -407,6 +402,7 @@ impl Server {
         };
         let drained = timeout(DRAIN_TIME_MAX, drained).await.unwrap_or(Ok(()));
         tasks.shutdown().await;
+        let _ = timeout(GOODBYE_TIME_MAX, catalog.finish()).await;
         if let Some(withdraw) = withdrawal {
             let _ = timeout(GOODBYE_TIME_MAX, tokio::task::spawn_blocking(withdraw)).await;
         }
@@ -428,6 +424,23 @@ impl Server {
         event_loop.into_storage().close().await;
         served.and(drained).map_err(ServeError::Store)
     }
+}
+
+/// Binds the sockets, and checks the settings that depend on whether authentication is on.
+async fn listen(
+    config: &Config,
+    options: &Options,
+    identity: Option<&Arc<Identity>>,
+    has_tokens: bool,
+) -> Result<Listeners, ServeError> {
+    if has_tokens {
+        setup::check_peer_token(config, options)?;
+    }
+    let listeners = Listeners::open(config, identity).await?;
+    if !has_tokens {
+        check_exposure(config, &listeners)?;
+    }
+    Ok(listeners)
 }
 
 /// Without authentication, a non-loopback address needs `--insecure-allow-anyone`.
@@ -454,6 +467,18 @@ fn report_source(handle: Handle) -> ReportSource {
         let handle = handle.clone();
         Box::pin(async move { handle.report().await })
     })
+}
+
+/// Keeps the catalog up to date, and starts its readers.
+fn follow_catalog(tasks: &mut JoinSet<()>, http: &HttpState, webhook: Option<Webhook>) {
+    let catalog = || Arc::clone(&http.catalog);
+    tasks.spawn(catalog().follow_changes());
+    for _ in 0..ANSWERING_TASKS {
+        tasks.spawn(catalog().answer_questions(http.handle.clone()));
+    }
+    if let Some(webhook) = webhook {
+        tasks.spawn(webhook.run(catalog(), Arc::clone(&http.metrics)));
+    }
 }
 
 /// Reloads token keys, shared revocations and the certificate when they change.

@@ -5,6 +5,7 @@
 
 mod attachments;
 mod backup;
+mod catalog;
 mod history;
 mod restore;
 
@@ -30,6 +31,8 @@ use crate::attachments::{Attachments, block_on};
 use crate::auth;
 use crate::builds::Builds;
 use crate::builds::set_aside::{Place, SetAside};
+use crate::catalog::Catalog;
+use crate::catalog::task::Pass;
 use crate::expiry::{Parts, Sweeper};
 use crate::history::History;
 use crate::pipeline::committer::Done;
@@ -79,6 +82,8 @@ pub struct Relay {
     attachments: Arc<Attachments>,
     history: Arc<History>,
     builds: Arc<Builds>,
+    catalog: Arc<Catalog>,
+    catalog_pass: Pass,
     requests: mpsc::Receiver<Request>,
     /// `None` while it runs.
     sweeper: Option<Sweeper>,
@@ -95,6 +100,26 @@ impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Ordering::Relaxed);
     }
+}
+
+/// Returns the memory limits, and the memory for builds.
+fn memory(options: &Options, document_bytes: u64) -> anyhow::Result<(Memory, u64)> {
+    // Stories are small, so they reach the limits only with less memory than a real relay accepts.
+    let given = capacity::memory_bytes(options.memory.as_deref(), 0);
+    Ok(
+        match given.map_err(|error| anyhow::anyhow!("--memory: {error}"))? {
+            Some(total) => {
+                // Documents and histories get still less, so that a story fills them while its connections have room.
+                let mut limits = MemoryLimits::for_total(total);
+                limits.decoded_bytes = MemoryLimits::for_total(total / 5).decoded_bytes;
+                (Memory { total, limits }, total / 5)
+            }
+            None => (
+                Memory::new(Some(MEMORY_BYTES), None, document_bytes),
+                MEMORY_BYTES,
+            ),
+        },
+    )
 }
 
 impl Relay {
@@ -114,21 +139,7 @@ impl Relay {
         let sessions = Access::start(auth::from_secret(SECRET).0, Vec::new(), None, None)?;
         let capacity = setup::capacity(options)?;
         let document_bytes = capacity.document_bytes();
-        // Stories are small, so they reach the limits only with less memory than a real relay accepts.
-        let given = capacity::memory_bytes(options.memory.as_deref(), 0);
-        let (memory, build_memory) =
-            match given.map_err(|error| anyhow::anyhow!("--memory: {error}"))? {
-                Some(total) => {
-                    // Documents and histories get still less, so that a story fills them while its connections have room.
-                    let mut limits = MemoryLimits::for_total(total);
-                    limits.decoded_bytes = MemoryLimits::for_total(total / 5).decoded_bytes;
-                    (Memory { total, limits }, total / 5)
-                }
-                None => (
-                    Memory::new(Some(MEMORY_BYTES), None, document_bytes),
-                    MEMORY_BYTES,
-                ),
-            };
+        let (memory, build_memory) = memory(options, document_bytes)?;
         let mut node = Node::new(Config {
             guarded: true,
             ..config
@@ -157,6 +168,8 @@ impl Relay {
         let history = History::open(setup::history(options)?, None, stored, document_bytes)?;
         let (stored, notebook) = (Arc::clone(&store), Arc::clone(&files.notebook));
         let parts = Parts::open(stored, Arc::clone(&builds), notebook, Arc::clone(&history));
+        let source = (Arc::clone(&store), Arc::clone(&builds));
+        let catalog = catalog::open((&node, options, &handle), source, files)?;
         let (due, retention) = (Arc::clone(&handle.due), setup::retention(options)?);
         let sweeper = Sweeper::new(
             parts,
@@ -170,8 +183,11 @@ impl Relay {
         let access = Arc::clone(&sessions.access);
         let (mut threads, committer, done) =
             Inline::start(store, Arc::clone(&builds), Arc::clone(&metrics));
-        let purged = Arc::clone(&history);
-        threads.on_purge = Box::new(move |ids| purged.purge(ids).map_err(std::io::Error::other));
+        let purged = (Arc::clone(&history), Arc::clone(&catalog));
+        threads.on_purge = Box::new(move |ids| {
+            purged.0.purge(ids).map_err(std::io::Error::other)?;
+            purged.1.purge(ids)
+        });
         for task in unfinished {
             committer.ask(task);
         }
@@ -186,13 +202,15 @@ impl Relay {
             budgets,
             Some(sessions),
             metrics,
-            (None, due),
+            (Arc::clone(&catalog.queue), due),
             PeerStates::default(),
         );
         event_loop.keep_history(&history.edits);
         Ok(Self {
             history,
             builds,
+            catalog,
+            catalog_pass: Pass::default(),
             event_loop,
             threads,
             done,
@@ -263,6 +281,7 @@ impl Relay {
     /// Runs the timers that are due; see [`Node::next_deadline`].
     pub fn tick(&mut self) {
         self.step(Step::Tick);
+        self.update_catalog();
     }
 
     /// Empties the send queues.
@@ -288,9 +307,10 @@ impl Relay {
         all
     }
 
-    /// Returns whether a store thread has tasks, or the event loop has results of one to handle.
+    /// Returns whether a store thread or the catalog has tasks, or the event loop has results of one to handle.
     pub fn has_storage_work(&mut self) -> bool {
         !(self.done.is_empty() && self.threads.runnable().is_empty())
+            || self.catalog.queue.has_questions()
     }
 
     /// Runs one store thread, or lets the event loop handle their results. `choice` is a random number.
@@ -300,6 +320,10 @@ impl Relay {
     pub fn do_storage_work(&mut self, choice: usize) -> Result<(), StoreError> {
         let runnable = self.threads.runnable();
         let choices = runnable.len() + usize::from(!self.done.is_empty());
+        if self.catalog.queue.has_questions() && choice % (choices + 1) == choices {
+            self.answer_questions();
+            return Ok(());
+        }
         if let Some(&thread) = runnable.get(choice % choices.max(1)) {
             self.threads.run(thread);
             return Ok(());

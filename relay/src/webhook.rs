@@ -1,23 +1,23 @@
 //! Notifies an HTTP endpoint of changed and purged documents.
 //!
-//! Names are batched for a second, signed, and retried until the endpoint accepts them. Pending names form a set, so a
-//! long outage costs one entry per document. They are lost on a restart; the receiver can catch up from the document
-//! listing. A batch that the endpoint rejects as too large is requeued and sent in smaller batches.
+//! The webhook reads the catalog from a stored cursor. Names are batched for a second, signed, and retried until the endpoint accepts
+//! them, and only then does the cursor advance. Of the relays on one database, only the holder of a lease delivers.
 
-use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Unbounded};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_net::{clock, random};
-use driftwood_sync::{Backoff, DocumentName};
+use driftwood_store::StoreError;
+use driftwood_store::catalog::{Row, State};
+use driftwood_sync::Backoff;
 use reqwest::{Method, RequestBuilder, StatusCode, header};
 use serde_json::{Value, json};
-use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use crate::auth::{KeyError, Signer};
+use crate::catalog::Catalog;
+use crate::catalog::task::RETRY_PAUSE;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::traces::{Operation, Parent, Timing};
 use crate::util::http_client::{Endpoint, FetchError, Outbound};
@@ -31,87 +31,66 @@ const BATCH_MAX: usize = 1_000;
 /// The maximum size of a request body. It is below common server limits, such as the 100 KiB default of Express.js.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
-type Batch = Vec<(DocumentName, ChangeKind)>;
-
-/// A document's latest event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ChangeKind {
-    /// The document has changed.
-    New,
-    /// The document was purged.
-    Purged,
-}
-
-/// The documents with a pending notification.
-#[derive(Default)]
-pub(crate) struct Changed {
-    names: Mutex<BTreeMap<DocumentName, ChangeKind>>,
-    news: Notify,
-}
-
-impl Changed {
-    pub(crate) fn note(&self, document: &DocumentName, became: ChangeKind) {
-        if self.names().insert(document.clone(), became).is_none() {
-            self.news.notify_one();
-        }
-    }
-
-    /// Takes the next batch in round-robin order, so that busy documents cannot starve others.
-    /// Its body has at most `bytes_max` bytes, unless it has only one name.
-    fn take(&self, last: Option<&DocumentName>, bytes_max: usize) -> Batch {
-        let mut names = self.names();
-        let after = names.range::<DocumentName, _>((last.map_or(Unbounded, Excluded), Unbounded));
-        let (mut batch, mut bytes) = (Batch::new(), body(&message_id(), &[]).len());
-        for (name, &became) in after.chain(names.iter()).take(BATCH_MAX.min(names.len())) {
-            bytes += entry(name, became).to_string().len() + ",".len();
-            if bytes > bytes_max && !batch.is_empty() {
-                break;
-            }
-            batch.push((name.clone(), became));
-        }
-        for (name, _) in &batch {
-            names.remove(name);
-        }
-        batch
-    }
-
-    /// Requeues an undelivered batch. An event that was queued meanwhile is newer, and takes precedence.
-    fn put_back(&self, batch: Batch) {
-        let mut names = self.names();
-        for (name, became) in batch {
-            names.entry(name).or_insert(became);
-        }
-    }
-
-    fn names(&self) -> MutexGuard<'_, BTreeMap<DocumentName, ChangeKind>> {
-        // A panic cannot leave the data half updated, so poisoning is ignored.
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+/// How long other relays leave the delivery to one that has begun an attempt. It exceeds the attempt's time limit.
+const LEASE: Duration = Duration::from_secs(15);
 
 fn message_id() -> String {
     format!("{:016x}", random())
 }
 
-fn entry(document: &DocumentName, became: ChangeKind) -> Value {
-    match became {
-        ChangeKind::New => json!({ "name": document.as_str() }),
-        ChangeKind::Purged => json!({ "name": document.as_str(), "purged": true }),
+fn entry(row: &Row) -> Value {
+    match row.state {
+        State::Purged => json!({ "name": row.name.as_str(), "purged": true }),
+        State::Live | State::Deleted => json!({ "name": row.name.as_str() }),
     }
 }
 
-fn body(id: &str, batch: &[(DocumentName, ChangeKind)]) -> String {
-    let documents: Vec<_> = batch
-        .iter()
-        .map(|(name, became)| entry(name, *became))
-        .collect();
+fn body(id: &str, batch: &[Row]) -> String {
+    let mut rows: Vec<&Row> = batch.iter().collect();
+    rows.sort_by_key(|it| &it.name);
+    let documents: Vec<_> = rows.into_iter().map(entry).collect();
     json!({ "id": id, "documents": documents }).to_string()
 }
 
-/// The endpoint answered 413.
-struct TooLarge {
-    bytes: usize,
-    retry_after: Duration,
+/// Returns the first rows whose body has at most `bytes_max` bytes, and at least one.
+fn first_batch(rows: &[Row], bytes_max: usize) -> &[Row] {
+    let mut bytes = body(&message_id(), &[]).len();
+    let fitting = rows.iter().take_while(|row| {
+        bytes += entry(row).to_string().len() + ",".len();
+        bytes <= bytes_max
+    });
+    &rows[..fitting.count().max(1).min(rows.len())]
+}
+
+/// Why a delivery has ended early.
+enum Stop {
+    /// The endpoint answered 413.
+    TooLarge { bytes: usize, retry_after: Duration },
+    /// Another relay delivers, or the catalog has failed. The catalog's own task logs that.
+    Interrupted,
+}
+
+impl From<StoreError> for Stop {
+    fn from(_: StoreError) -> Self {
+        Self::Interrupted
+    }
+}
+
+/// The webhook's position in the catalog.
+struct Position {
+    catalog: Arc<Catalog>,
+    /// Identifies this relay in the lease.
+    holder: u64,
+}
+
+impl Position {
+    /// Takes or renews the lease, records the changes up to `delivered`, and returns the last delivered number.
+    async fn hold(&self, lease: Duration, delivered: u64) -> Result<u64, Stop> {
+        let holder = self.holder;
+        let held =
+            (self.catalog).blocking(move |it| it.table.hold_webhook(holder, lease, delivered));
+        held.await?.ok_or(Stop::Interrupted)
+    }
 }
 
 /// The endpoint and its signing keys.
@@ -177,58 +156,70 @@ impl Webhook {
     }
 
     /// Delivers notifications. Never returns.
-    pub(crate) async fn run(mut self, changed: &Changed, metrics: &Metrics) {
-        loop {
-            changed.news.notified().await;
+    pub(crate) async fn run(mut self, catalog: Arc<Catalog>, metrics: Arc<Metrics>) {
+        let (mut news, holder) = (catalog.subscribe(), random());
+        let position = Position { catalog, holder };
+        news.mark_changed();
+        while news.changed().await.is_ok() {
             sleep(WINDOW).await;
-            self.drain(changed, metrics).await;
-        }
-    }
-
-    /// Sends batches until no name is pending.
-    async fn drain(&mut self, changed: &Changed, metrics: &Metrics) {
-        let (mut last, mut bytes_max) = (None, BODY_BYTES_MAX);
-        let mut backoff = Backoff::new(random());
-        let mut has_warned = false;
-        loop {
-            let batch = changed.take(last.as_ref(), bytes_max);
-            let Some((name, _)) = batch.last().cloned() else {
-                return;
-            };
-            let Err(TooLarge { bytes, retry_after }) = self.deliver(&batch, metrics).await else {
-                last = Some(name);
-                continue;
-            };
-            let mut wait = retry_after;
-            if batch.len() > 1 {
-                bytes_max = bytes / 2;
-                tracing::info!(
-                    bytes,
-                    "the webhook endpoint answered 413; sending smaller batches"
-                );
-            } else {
-                if !std::mem::replace(&mut has_warned, true) {
-                    tracing::warn!(
-                        bytes,
-                        document = name.as_str(),
-                        "webhook delivery failed with 413 for a single name; raise the endpoint's body limit"
-                    );
-                }
-                // Retry this document after all others, so that it cannot block their notifications.
-                last = Some(name);
-                wait = wait.max(backoff.next_delay());
+            news.mark_unchanged();
+            while self.drain(&position, &metrics).await.is_err() {
+                sleep(RETRY_PAUSE).await;
             }
-            changed.put_back(batch);
-            sleep(wait).await;
         }
     }
 
-    /// Retries one batch until the endpoint accepts it or rejects it as too large.
+    /// Sends batches until no name is pending, and then gives up the lease.
+    async fn drain(&mut self, position: &Position, metrics: &Metrics) -> Result<(), Stop> {
+        let (mut delivered, mut bytes_max) = (0, BODY_BYTES_MAX);
+        let mut backoff = Backoff::new(random());
+        let (mut has_warned, catalog) = (false, &position.catalog);
+        loop {
+            let after = position.hold(LEASE, delivered).await?;
+            let page = catalog.blocking(move |it| it.table.after(after, "", BATCH_MAX));
+            let page = page.await?;
+            let batch = first_batch(&page.rows, bytes_max);
+            let Some(last) = batch.last() else {
+                return position.hold(Duration::ZERO, 0).await.map(drop);
+            };
+            delivered = last.number;
+            match self.deliver(batch, (position, after), metrics).await {
+                Ok(()) if page.is_last && batch.len() == page.rows.len() => {
+                    return position.hold(Duration::ZERO, delivered).await.map(drop);
+                }
+                Err(Stop::TooLarge { bytes, retry_after }) if batch.len() > 1 => {
+                    (delivered, bytes_max) = (0, bytes / 2);
+                    tracing::info!(
+                        bytes,
+                        "the webhook endpoint answered 413; sending smaller batches"
+                    );
+                    sleep(retry_after).await;
+                }
+                Err(Stop::TooLarge { bytes, retry_after }) => {
+                    let name = last.name.clone();
+                    if !std::mem::replace(&mut has_warned, true) {
+                        tracing::warn!(
+                            bytes,
+                            document = name.as_str(),
+                            "webhook delivery failed with 413 for a single name; raise the endpoint's body limit"
+                        );
+                    }
+                    sleep(retry_after.max(backoff.next_delay())).await;
+                    // Retry this document after all others, so that it cannot block their notifications.
+                    catalog.blocking(move |it| it.table.renumber(&name)).await?;
+                }
+                result => result?,
+            }
+        }
+    }
+
+    /// Retries the batch that follows the number `after`, until the endpoint accepts it or rejects it as too large.
     async fn deliver(
         &mut self,
-        batch: &[(DocumentName, ChangeKind)],
+        batch: &[Row],
+        (position, after): (&Position, u64),
         metrics: &Metrics,
-    ) -> Result<(), TooLarge> {
+    ) -> Result<(), Stop> {
         let id = message_id();
         let body = body(&id, batch);
         let mut backoff = Backoff::new(random());
@@ -264,7 +255,7 @@ impl Webhook {
                 }
                 Ok(answer) if answer.status() == StatusCode::PAYLOAD_TOO_LARGE => {
                     metrics.webhook(false);
-                    return Err(TooLarge {
+                    return Err(Stop::TooLarge {
                         bytes: body.len(),
                         retry_after: wait,
                     });
@@ -279,6 +270,10 @@ impl Webhook {
                 said = Some(reason);
             }
             sleep(backoff.next_delay().max(wait)).await;
+            // The lease may have ended during a long pause.
+            if position.hold(LEASE, 0).await? != after {
+                return Err(Stop::Interrupted);
+            }
         }
     }
 
@@ -305,63 +300,26 @@ impl Webhook {
 
 #[cfg(test)]
 mod tests {
+    use driftwood_sync::DocumentName;
+
     use super::*;
 
     #[test]
-    fn document_names_are_deduplicated_and_batch_size_is_limited() {
-        let changed = Changed::default();
-        for number in (0..2_500).chain(0..2_500) {
-            let name = DocumentName::new(&format!("{number:04}")).expect("a name");
-            changed.note(&name, ChangeKind::New);
-        }
-        let batches: Vec<usize> = (0..4)
-            .map(|_| changed.take(None, BODY_BYTES_MAX).len())
-            .collect();
-        assert_eq!(batches, [1_000, 1_000, 500, 0]);
-    }
-
-    #[test]
     fn batch_size_limit_accounts_for_json_escaping() {
-        let changed = Changed::default();
-        for number in 0..1_000 {
-            let name =
-                DocumentName::new(&format!("{number:04}{}", "\"".repeat(100))).expect("a name");
-            changed.note(&name, ChangeKind::Purged);
-        }
-        let bytes = body(&message_id(), &changed.take(None, BODY_BYTES_MAX)).len();
+        let row = |number| Row {
+            name: DocumentName::new(&format!("{number:04}{}", "\"".repeat(100))).expect("a name"),
+            number,
+            digest: 0,
+            state: State::Purged,
+            selection: 0,
+            fields: None,
+        };
+        let rows: Vec<Row> = (0..1_000).map(row).collect();
+        let bytes = body(&message_id(), first_batch(&rows, BODY_BYTES_MAX)).len();
         assert!(
             (BODY_BYTES_MAX - 250..=BODY_BYTES_MAX).contains(&bytes),
             "{bytes}"
         );
-        assert_eq!(changed.take(None, 0).len(), 1);
-    }
-
-    #[test]
-    fn requeued_batch_does_not_overwrite_a_newer_purge_event() {
-        let (changed, name) = (
-            Changed::default(),
-            DocumentName::new("trip").expect("a name"),
-        );
-        changed.note(&name, ChangeKind::New);
-        let batch = changed.take(None, BODY_BYTES_MAX);
-        changed.note(&name, ChangeKind::Purged);
-        changed.put_back(batch);
-        assert_eq!(
-            changed.take(None, BODY_BYTES_MAX),
-            [(name, ChangeKind::Purged)]
-        );
-    }
-
-    #[test]
-    fn busy_documents_do_not_starve_others() {
-        let changed = Changed::default();
-        let name = |number: usize| DocumentName::new(&format!("{number:04}")).expect("a name");
-        let note =
-            |count| (0..count).for_each(|number| changed.note(&name(number), ChangeKind::New));
-        note(1_001);
-        let first = changed.take(None, BODY_BYTES_MAX);
-        note(1_000);
-        let second = changed.take(first.last().map(|(name, _)| name), BODY_BYTES_MAX);
-        assert_eq!([&second[0].0, &second[1].0], [&name(1_000), &name(0)]);
+        assert_eq!(first_batch(&rows, 0).len(), 1);
     }
 }

@@ -1,5 +1,6 @@
 //! Building blocks of every backend: errors, the data folder and checksummed values.
 
+pub mod catalog;
 pub(crate) mod error;
 pub mod files;
 pub(crate) mod folder;

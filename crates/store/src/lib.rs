@@ -17,6 +17,7 @@ pub use backend::memory::MemoryStore;
 pub use backend::postgres;
 #[cfg(feature = "redb")]
 pub use backend::redb::RedbStore;
+pub use base::catalog;
 pub use base::error::StoreError;
 pub use base::files;
 pub use base::folder::{

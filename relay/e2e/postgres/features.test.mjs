@@ -11,6 +11,7 @@ import {
   documentId,
   metric,
   needsSeaweed,
+  prints,
   readyRelay,
   readyRelays,
   responds,
@@ -312,25 +313,20 @@ await suite("features across relays", 5, (test) => {
     );
   });
 
-  test("only the relay that committed a change sends its webhook", async (t, server) => {
+  test("one relay sends the webhook of each change", async (t, server) => {
     const [database, hook] = [await server.createDatabase(), await service(t)];
-    const secret = scratch(`whsec_${noise(32)}`);
-    const [first, second] = await Promise.all(
-      ["first", "second"].map((path) =>
-        readyRelay(t, [...database.flags, "--webhook", `${hook.url}/${path}`, "--webhook-key", secret]),
-      ),
+    const webhook = ["--webhook", hook.url, "--webhook-key", scratch(`whsec_${noise(32)}`)];
+    const [first, second] = await readyRelays(t, 2, [...database.flags, ...webhook]);
+    const posted = () => hook.requests.flatMap(({ body }) => JSON.parse(body).documents);
+    await first.write("other", 1);
+    await second.write("plan", 1);
+    await until("both changes are posted", () => posted().length >= 2);
+    await prints(["purge", "plan", ...database.flags], /purge/);
+    await until("the purge is posted", () => posted().some(({ purged }) => purged));
+    assert.deepEqual(
+      posted().toSorted((a, b) => a.name.localeCompare(b.name)),
+      [{ name: "other" }, { name: "plan" }, { name: "plan", purged: true }],
     );
-    const posted = (/** @type {string} */ path) =>
-      hook.requests.filter(({ url }) => url === path).flatMap(({ body }) => JSON.parse(body).documents);
-    const [ada, bob] = [await client(t, first, "plan"), await client(t, second, "plan")];
-    await bob.synced();
-    await ada.save("value", 1);
-    await bob.sees("value", 1);
-    await second.write("other", 1);
-    await until("both relays post", () => posted("/first").length > 0 && posted("/second").length > 0);
-    assert.deepEqual([posted("/first"), posted("/second")], [[{ name: "plan" }], [{ name: "other" }]]);
-    await send(second, "DELETE", "/api/documents/plan");
-    await until("the purge is posted", () => posted("/second").some(({ name, purged }) => name === "plan" && purged));
   });
 
   test("a relay holds only open documents, and reports on the database", async (t, server) => {

@@ -23,7 +23,7 @@ const FIRST_SCHEMA = readFileSync(join(root, "crates/store/src/backend/postgres/
   "\r\n",
   "\n",
 );
-const CURRENT = "Driftwood schema revision 5";
+const CURRENT = "Driftwood schema revision 6";
 
 /** @param {Database} database */
 const revision = (database) => database.sql("SELECT obj_description('driftwood.meta'::regclass)");

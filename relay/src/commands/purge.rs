@@ -12,6 +12,7 @@ use super::print_line;
 use crate::admin::drop_privileges::AsOwner;
 use crate::admin::{self, Request, known_peers};
 use crate::attachments::{AttachmentStore, location};
+use crate::catalog::local::LocalTable;
 use crate::history::shelf::Shelf;
 use crate::pipeline::purge_status::{self, PurgeStatus};
 use crate::settings::{Config, Options};
@@ -156,6 +157,7 @@ fn offline(
     if mark.is_purged() {
         attachments.remove_document(id)?;
         shelf.remove(id)?;
+        LocalTable::purge_in_folder(&config.data, id)?;
     }
     ensure!(
         store.scrub()?,

@@ -8,6 +8,7 @@ pub(crate) mod attachments;
 mod caller;
 mod change;
 mod change_memory;
+pub(crate) mod changes;
 mod cors;
 mod document_body;
 mod etag;
@@ -264,7 +265,11 @@ async fn read(
             max,
         }) = query.map_err(|bad| Problem::Bad(bad.body_text()))?;
         let format = Format {
-            shape: Shape { texts, trees },
+            shape: Shape {
+                texts,
+                trees,
+                ..Shape::default()
+            },
             bytes_max: max,
             accepts_gzip: gzip::is_accepted(&headers),
         };

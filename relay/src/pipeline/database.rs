@@ -78,11 +78,8 @@ pub(crate) enum Answer {
     Epoch(u64),
     /// The database's server has this new [run](super::runs).
     Run(u64),
-    /// This relay has purged a document or lifted its purge. `existed` is true if any content was deleted.
-    Purged {
-        document: DocumentName,
-        existed: bool,
-    },
+    /// This relay has purged a document or lifted its purge.
+    Purged(DocumentName),
 }
 
 /// A relay's open connections to the shared database and its notification bus.
@@ -450,8 +447,8 @@ impl Executor {
                 };
                 let result = database.purge(&document, lift, clock::system()).await?;
                 this.connections().bus.send(purged(&document));
-                let (id, existed) = (PurgeId::of(&document), result.existed);
-                this.answer(Answer::Purged { document, existed });
+                let id = PurgeId::of(&document);
+                this.answer(Answer::Purged(document));
                 if !lift {
                     let remove = Arc::clone(&this.0.purge_attachments);
                     blocking(move || Ok(remove(&[id])?)).await?;

@@ -3,6 +3,7 @@
 
 mod access;
 mod copies;
+mod fields;
 mod judge;
 mod shared;
 mod sizes;
@@ -30,6 +31,7 @@ use self::judge::Judge;
 pub(crate) use self::shared::Shared;
 use self::shared::Waiting;
 use self::sizes::SizeQueries;
+use super::catalog_queue::{CatalogQueue, FieldsQuestion};
 use super::committer::{Committer, Done, Extra, Task, Trial};
 use super::due::Due;
 use super::edits::Edits;
@@ -41,7 +43,6 @@ use crate::builds::Builds;
 use crate::builds::first_download::{QUICK_BYTES_MAX, may_be_new};
 use crate::telemetry::metrics::{Metrics, ReplicationLag, Report};
 use crate::telemetry::traces::OpenSpans;
-use crate::webhook::{ChangeKind, Changed};
 
 const LAST_BROADCAST_TIME: Duration = Duration::from_secs(1);
 
@@ -109,8 +110,7 @@ pub(crate) struct EventLoop {
     open_spans: OpenSpans,
     commits: PendingCommits,
     sizes: SizeQueries,
-    /// The webhook queue, if one is configured.
-    changed: Option<Arc<Changed>>,
+    catalog: Arc<CatalogQueue>,
     due: Arc<Due>,
     /// The queue of the history task; `None` without `--history`.
     edits: Option<Arc<Edits>>,
@@ -127,7 +127,7 @@ impl EventLoop {
         budgets: Budgets,
         sessions: Option<Sessions>,
         metrics: Arc<Metrics>,
-        (changed, due): (Option<Arc<Changed>>, Arc<Due>),
+        (catalog, due): (Arc<CatalogQueue>, Arc<Due>),
         peer_states: PeerStates,
     ) -> Self {
         if node.capacity().is_none() {
@@ -146,7 +146,7 @@ impl EventLoop {
             unreplicated: ReplicationLag::default(),
             commits: PendingCommits::default(),
             sizes: SizeQueries::default(),
-            changed,
+            catalog,
             due,
             edits: None,
             peer_states,
@@ -295,6 +295,7 @@ impl EventLoop {
         match (self.storage.shared(), request) {
             (_, Request::Report { answer }) => drop(answer.send(self.report())),
             (_, Request::Rules(rules)) => self.set_rules(rules),
+            (_, Request::Fields(answers)) => self.on_fields(answers),
             (_, Request::WithNode(call)) | (None, Request::WithDocument { call, .. }) => {
                 call(&mut self.node);
             }
@@ -343,6 +344,7 @@ impl EventLoop {
             }
             Input::Disconnected { link } => {
                 self.open_spans.gone(*link);
+                self.catalog.forget_link(*link);
                 if let Some(sessions) = &mut self.sessions {
                     sessions.disconnected(*link);
                 }
@@ -377,12 +379,7 @@ impl EventLoop {
                     self.metrics.acknowledged(moment);
                 }
             }
-            Done::Deleted { documents } => {
-                if let Some(changed) = &self.changed {
-                    let documents = documents.iter();
-                    documents.for_each(|document| changed.note(document, ChangeKind::Purged));
-                }
-            }
+            Done::Deleted { documents } => self.catalog.add_all(&documents),
             Done::Lost { document } => {
                 self.commits.failed(&document, ErrorCode::StoreCorrupt);
                 self.handle(Input::Lost { document });
@@ -440,9 +437,7 @@ impl EventLoop {
     /// Reports durable changes to the tasks that wait for them.
     fn committed(&mut self, document: &DocumentName, version: &VersionVector) {
         self.commits.flushed(document, version);
-        if let Some(changed) = &self.changed {
-            changed.note(document, ChangeKind::New);
-        }
+        self.catalog.add(document);
         if let Some(edits) = &self.edits {
             edits.on_committed(document);
         }
@@ -506,6 +501,15 @@ impl EventLoop {
             NodeEvent::Read { link, documents } => {
                 self.ask(Task::Fetch { link, documents });
             }
+            NodeEvent::ReadFields {
+                link,
+                ticket,
+                documents,
+            } => self.catalog.ask(FieldsQuestion {
+                link,
+                ticket,
+                documents,
+            }),
             NodeEvent::CheckAnchors { document, delta } => self.check_anchors(document, delta),
             NodeEvent::Notice { payload } => {
                 self.update_access(|sessions, node| sessions.notice(node, &payload));

@@ -8,6 +8,7 @@ use driftwood_sync::{DocumentName, Node};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::catalog_queue::{CatalogQueue, FieldsAnswer};
 use super::due::Due;
 use super::pending::{Answer, Refusal};
 use super::purge_status::{Lift, PurgeStatus};
@@ -46,6 +47,8 @@ pub(crate) enum Request {
     Resized(DocumentName),
     /// The rules file has changed.
     Rules(Arc<Rules>),
+    /// The catalog has read the fields that listings wait for.
+    Fields(Vec<FieldsAnswer>),
     Report {
         answer: oneshot::Sender<Report>,
     },
@@ -74,6 +77,7 @@ pub(crate) struct Handle {
     sender: mpsc::Sender<Request>,
     time_limit: Duration,
     pub(crate) due: Arc<Due>,
+    pub(crate) catalog: Arc<CatalogQueue>,
 }
 
 impl Handle {
@@ -90,6 +94,7 @@ impl Handle {
                 sender,
                 time_limit,
                 due,
+                catalog: Arc::default(),
             },
             receiver,
         )
@@ -143,6 +148,10 @@ impl Handle {
 
     pub(crate) async fn set_rules(&self, rules: Arc<Rules>) {
         let _ = self.sender.send(Request::Rules(rules)).await;
+    }
+
+    pub(crate) async fn send_fields(&self, answers: Vec<FieldsAnswer>) {
+        let _ = self.sender.send(Request::Fields(answers)).await;
     }
 
     /// Reports that a document was compacted.

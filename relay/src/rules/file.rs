@@ -1,6 +1,6 @@
 //! Reads the rules file and its schemas, and notices their changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use toml::Spanned;
 
 use super::schema::{BASE_URI, Schema};
 use super::verdict::TEXT_BYTES_MAX;
-use super::{Action, Condition, Pattern, Rule, Rules, Section};
+use super::{Action, Condition, Pattern, Rule, Rules, Section, Summary};
 use crate::settings::encryption::EncryptedNames;
 use crate::util::file_watch::{FileStamp, settled_change, stamp};
 use crate::util::syntax::{json_problem, toml_problem};
@@ -35,6 +35,7 @@ struct File {
 struct SectionText {
     names: Spanned<String>,
     schema: Option<Spanned<PathBuf>>,
+    summary: Option<Spanned<BTreeSet<String>>>,
     #[serde(default)]
     rule: Vec<RuleText>,
 }
@@ -100,10 +101,11 @@ pub(crate) fn parse(path: &Path, read: &Read, encrypted: &EncryptedNames) -> Res
     let sections = file.documents.ok_or_else(|| {
         format!("{name} has no [[documents]] table; for no rules, write `documents = []`")
     })?;
-    let sections = sections.into_iter().map(|it| source.section(it, encrypted));
-    Ok(Rules {
-        sections: sections.collect::<Result<_, _>>()?,
-    })
+    let mut rules = Rules::default();
+    for section in sections {
+        source.add_section(&mut rules, section, encrypted)?;
+    }
+    Ok(rules)
 }
 
 struct Source<'a> {
@@ -121,36 +123,54 @@ impl Source<'_> {
         format!("{}, line {}: {cause}", self.path.display(), self.line(span))
     }
 
-    fn section(
+    fn add_section(
         &self,
+        all: &mut Rules,
         SectionText {
             names,
             schema,
+            summary,
             rule,
         }: SectionText,
         encrypted: &EncryptedNames,
-    ) -> Result<Arc<Section>, String> {
+    ) -> Result<(), String> {
         let at_names = |cause: &str| self.error(names.span(), cause);
         if encrypted.contains(names.get_ref()) {
             return Err(at_names(
                 "the relay cannot read documents whose names contain `.e2ee/`, so it cannot judge them; remove this table",
             ));
         }
-        if schema.is_none() && rule.is_empty() {
-            return Err(at_names("add a `schema` or a [[documents.rule]] table"));
+        let is_judged = schema.is_some() || !rule.is_empty();
+        if !is_judged && summary.is_none() {
+            return Err(at_names(
+                "add a `schema`, a `summary` or a [[documents.rule]] table",
+            ));
         }
         let names: Pattern = names
             .get_ref()
             .parse()
             .map_err(|it: String| at_names(&it))?;
+        if let Some(roots) = summary {
+            if roots.get_ref().is_empty() {
+                let cause =
+                    "`summary` is empty; list the roots that a row needs, such as [\"meta\"]";
+                return Err(self.error(roots.span(), cause));
+            }
+            let (names, roots) = (names.clone(), roots.into_inner());
+            all.summaries.push(Summary { names, roots });
+        }
+        if !is_judged {
+            return Ok(());
+        }
         let schema = schema
             .map(|it| (self.schema(it.get_ref())).map_err(|cause| self.error(it.span(), &cause)));
         let rules = rule.into_iter().map(|it| self.rule(it, &names));
-        Ok(Arc::new(Section {
+        all.sections.push(Arc::new(Section {
             schema: schema.transpose()?,
             rules: rules.collect::<Result<_, _>>()?,
             names,
-        }))
+        }));
+        Ok(())
     }
 
     fn schema(&self, relative: &Path) -> Result<Schema, String> {

@@ -5,6 +5,7 @@ use std::str::FromStr;
 use driftwood_crdt::{Value, ValueMap};
 
 /// A placeholder or an inner `*` matches the rest of its path segment. A final `*` matches the rest of the name.
+#[derive(Clone)]
 pub(super) struct Pattern {
     /// Each placeholder, with the literal text before it. An inner `*` has no name.
     parts: Vec<(String, Option<String>)>,
@@ -71,6 +72,33 @@ impl Pattern {
         }
         let rest = name.strip_prefix(&self.tail)?;
         (self.is_prefix || rest.is_empty()).then_some(Value::Map(captures))
+    }
+
+    /// Whether some name under a prefix matches.
+    pub(super) fn overlaps(&self, mut prefix: &str) -> bool {
+        for (literal, _) in &self.parts {
+            let Some(rest) = prefix.strip_prefix(literal) else {
+                return literal.starts_with(prefix);
+            };
+            prefix = &rest[rest.find('/').unwrap_or(rest.len())..];
+        }
+        self.tail.starts_with(prefix) || self.is_prefix && prefix.starts_with(&self.tail)
+    }
+
+    /// The source of a JavaScript regular expression that matches the same names under the flag `s`.
+    pub(super) fn regex(&self) -> String {
+        let escape = |text: &str| -> String {
+            let backslash = |it| r"^$\.*+?()[]{}|".contains(it).then_some('\\');
+            let escaped = text.chars().map(|it| backslash(it).into_iter().chain([it]));
+            escaped.flatten().collect()
+        };
+        let parts: String = self
+            .parts
+            .iter()
+            .map(|it| escape(&it.0) + "[^/]*")
+            .collect();
+        let rest = if self.is_prefix { ".*" } else { "" };
+        format!("^{parts}{}{rest}$", escape(&self.tail))
     }
 
     pub(super) fn has_placeholder(&self, name: &str) -> bool {

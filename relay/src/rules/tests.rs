@@ -90,6 +90,11 @@ fn an_error_names_its_line_and_cause() {
         ),
         ("[[documents]]\nnames = 'a'", "", "line 2: add a `schema`"),
         (
+            "[[documents]]\nnames = 'a'\nsummary = []",
+            "",
+            "line 3: `summary` is empty",
+        ),
+        (
             &rule.replace("{id}", "a.e2ee/*"),
             "",
             "line 2: the relay cannot read",
@@ -410,6 +415,30 @@ fn a_write_into_a_deleted_tree_node_is_refused_if_the_schema_reads_its_level() {
                 is_refused,
                 "{key}"
             );
+        }
+    }
+}
+
+#[test]
+fn summaries_select_the_union_of_their_roots_and_judge_nothing() {
+    use driftwood_sync::FieldSelector as _;
+
+    let tables = "[[documents]]\nnames = 't/{team}/i.x/*'\nsummary = ['meta', 'labels']\n\
+        [[documents]]\nnames = 't/red/*/1'\nsummary = ['meta', 'due']";
+    let rules = load(tables, "").expect("valid");
+    let name = DocumentName::new("t/red/i.x/1").expect("a name");
+    assert!(!rules.covers(&name) && rules.plan(&name).is_none());
+    assert_eq!(rules.selection(&name).0, ["due", "labels", "meta"].into());
+    let first = json!([r"^t/[^/]*/i\.x/.*$", ["labels", "meta"]]);
+    let both = json!([first, ["^t/red/[^/]*/1$", ["due", "meta"]]]);
+    for (prefixes, expected) in [
+        (&["", "t", "t/re", "t/red/", "t/red/i.x/1"][..], Some(both)),
+        (&["t/blue", "t//i", "t/red/i.x/12"], Some(json!([first]))),
+        (&["u", "t/blue/j", "t/red/j/12"], None),
+    ] {
+        for prefix in prefixes {
+            let expected = expected.as_ref().map(ToString::to_string);
+            assert_eq!(rules.describe(prefix), expected, "{prefix}");
         }
     }
 }

@@ -2,10 +2,11 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use driftwood_net::clock;
 use driftwood_net::connection::BufferBudget;
-use driftwood_store::Store;
+use driftwood_store::{Store, StoreError};
 use driftwood_sync::{Node, PurgeId};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -16,6 +17,9 @@ use crate::access::Access;
 use crate::attachments::{Attachments, location};
 use crate::builds::set_aside::{self, SetAside};
 use crate::builds::{Builds, sealed_log};
+use crate::catalog::local::LocalTable;
+use crate::catalog::slots::{Medium, MemoryFile};
+use crate::catalog::{Catalog, DatabaseTable, Table};
 use crate::expiry::Parts;
 use crate::expiry::notes::Notebook;
 use crate::history::History;
@@ -24,6 +28,7 @@ use crate::history::shelf::Shelf;
 use crate::pipeline::committer::{Committer, Done, Task};
 use crate::pipeline::database::{Connections, Executor};
 use crate::pipeline::event_loop::{Budgets, Shared, Storage};
+use crate::pipeline::handle::Handle;
 use crate::pipeline::siblings::Announcement;
 use crate::pipeline::startup::{restore, warn_of_plain_documents};
 use crate::pipeline::{rollback, runs};
@@ -180,6 +185,48 @@ impl Opened {
             })
     }
 
+    /// Opens the catalog. A relay starts without a usable one, unless webhooks need it.
+    pub(super) async fn catalog(
+        &self,
+        folder: Option<&Path>,
+        options: &Options,
+        (node, budgets, handle): (&mut Node, &Budgets, &Handle),
+        has_webhook: bool,
+    ) -> Result<Arc<Catalog>, ServeError> {
+        let (place, epoch) = (self.place(folder), node.store_epoch());
+        let in_memory = Medium::in_memory(MemoryFile::default(), budgets.builds.memory());
+        let open = move || {
+            let mut key = [0; 32];
+            getrandom::fill(&mut key).expect("the operating system has randomness");
+            let local = |medium| LocalTable::open(medium, epoch.unwrap_or_default(), key);
+            let table: Box<dyn Table> = match place {
+                set_aside::Place::Database(store) => Box::new(DatabaseTable::new(store)),
+                set_aside::Place::Memory => Box::new(local(in_memory)?),
+                set_aside::Place::Folder(folder) => {
+                    let opened = Medium::in_folder(&folder).and_then(local);
+                    Box::new(opened.or_else(|error| {
+                        tracing::warn!(%error, "cannot open the file `catalog`, so cursors of the change feed end with this process; check the free space and the file's owner");
+                        // Purges and erasures would miss the file.
+                        Medium::remove(&folder)?;
+                        local(in_memory)
+                    })?)
+                }
+            };
+            // The webhook's cursor must exist before the first purge.
+            match table.header() {
+                Ok(_) if has_webhook => drop(table.hold_webhook(0, Duration::ZERO, 0)?),
+                Err(error) if has_webhook => return Err(error),
+                _ => {}
+            }
+            Ok::<_, StoreError>(table)
+        };
+        let opened = tokio::task::spawn_blocking(open).await;
+        let table = opened.map_err(|_panic| ServeError::Opening)??;
+        let source = (self.store(), Arc::clone(&budgets.builds));
+        let (encrypted, queue) = (setup::encrypted_names(options)?, &handle.catalog);
+        Ok(Catalog::new(table, source, encrypted, Arc::clone(queue)))
+    }
+
     /// Loads the notes on what may expire.
     pub(super) async fn expiry(
         &self,
@@ -223,12 +270,13 @@ impl Opened {
             ..
         }: &Parts,
         metrics: &Arc<Metrics>,
-        attachments: Option<Arc<Attachments>>,
+        (attachments, catalog): (Option<Arc<Attachments>>, Arc<Catalog>),
     ) -> Result<(Writer, mpsc::UnboundedReceiver<Done>), ServeError> {
         let (purged, notebook) = (Arc::clone(builds), Arc::clone(notebook));
         let history = Arc::clone(history);
         let purge = move |ids: &[PurgeId]| {
             history.purge(ids).map_err(std::io::Error::other)?;
+            catalog.purge(ids)?;
             purged.kept.forget(ids);
             purged.set_aside.forget(ids);
             purged.first_downloads.forget();

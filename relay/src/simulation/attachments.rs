@@ -10,6 +10,7 @@ use ring::digest::{SHA256, digest};
 use super::Relay;
 use crate::attachments::{Attachment, AttachmentError, AttachmentStore, Sha256, Upload, block_on};
 use crate::builds::set_aside::Place;
+use crate::catalog::slots::MemoryFile;
 use crate::expiry::notes::Notebook;
 use crate::history::shelf::Shelf;
 use crate::http::api::attachments::simulated::{Refusal, authorize};
@@ -20,11 +21,12 @@ pub fn sha256(content: &[u8]) -> String {
     Sha256::from(digest(&SHA256, content)).to_string()
 }
 
-/// The attachments folder with the histories and the expiry notes of a relay, in memory. They outlive the relay.
+/// The attachments folder with the histories, the catalog and the expiry notes of a relay, in memory. They outlive the relay.
 pub struct AttachmentFolder {
     objects: Arc<InMemory>,
     pub(super) notebook: Arc<Notebook>,
     pub(super) shelf: Shelf,
+    pub(super) catalog: MemoryFile,
 }
 
 impl Default for AttachmentFolder {
@@ -33,6 +35,7 @@ impl Default for AttachmentFolder {
             objects: Arc::default(),
             notebook: Arc::new(Notebook::open(Place::Memory)),
             shelf: Shelf::in_memory(),
+            catalog: MemoryFile::default(),
         }
     }
 }
@@ -44,6 +47,7 @@ impl AttachmentFolder {
         Self {
             objects: Arc::new(self.objects.fork()),
             shelf: self.shelf.fork(),
+            catalog: self.catalog.fork(),
             notebook: Arc::new(self.notebook.fork().expect("memory is readable")),
         }
     }

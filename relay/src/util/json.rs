@@ -1,12 +1,17 @@
 //! Conversions between document values and JSON.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use driftwood_crdt::{Doc, Dot, ItemRef, Kind, TreeRef, Value, limits};
 use serde::ser::{SerializeMap, SerializeSeq};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value as Json;
+
+/// The largest integer that a JavaScript number holds exactly.
+const SAFE_INTEGER_MAX: u64 = (1 << 53) - 1;
 
 /// Converts a value to JSON. Bytes become an array of numbers.
 pub fn from_value(value: &Value) -> Json {
@@ -69,10 +74,22 @@ pub(crate) enum TreeFormat {
     Nodes,
 }
 
+/// How JSON represents bytes, large integers and numbers that are not finite.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum ValueFormat {
+    /// As by [`from_value`].
+    #[default]
+    Plain,
+    /// As by [`Tagged`].
+    Tagged,
+}
+
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Shape {
     pub(crate) texts: TextFormat,
     pub(crate) trees: TreeFormat,
+    pub(crate) values: ValueFormat,
 }
 
 /// Writes a document as one line of JSON. In the default shape, it equals [`from_value`] of [`Doc::to_value`].
@@ -91,22 +108,96 @@ pub(crate) fn document_len(doc: &Doc, shape: Shape, max: u64) -> Option<u64> {
     Some(count.len)
 }
 
+/// The JSON of a value or container, or `None` as soon as it exceeds `max` bytes.
+pub(crate) fn item_within(item: ItemRef<'_>, shape: Shape, max: usize) -> Option<String> {
+    let mut out = io::Cursor::new(vec![0; max].into_boxed_slice());
+    serde_json::to_writer(&mut out, &Borrowed(item, shape)).ok()?;
+    let text = str::from_utf8(&out.get_ref()[..out.position() as usize]);
+    text.ok().map(str::to_owned)
+}
+
+/// A value, and whether to tag what JSON cannot hold.
+pub(crate) struct Tagged<'a>(pub(crate) &'a Value, pub(crate) bool);
+
+impl Serialize for Tagged<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        struct Entries<'a>(&'a driftwood_crdt::ValueMap);
+        impl Serialize for Entries<'_> {
+            fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+                out.collect_map(self.0.iter().map(|(key, value)| (key, Tagged(value, true))))
+            }
+        }
+        match self.0 {
+            value if !self.1 => value.serialize(out),
+            Value::Bytes(bytes) => out.collect_map([("$bytes", BASE64_STANDARD.encode(bytes))]),
+            Value::Int(int) if int.unsigned_abs() > SAFE_INTEGER_MAX => {
+                out.collect_map([("$int", int.to_string())])
+            }
+            Value::Float(float) if !float.is_finite() => {
+                out.collect_map([("$float", float.to_string().replace("inf", "Infinity"))])
+            }
+            Value::List(values) => out.collect_seq(values.iter().map(|it| Self(it, true))),
+            Value::Map(entries) if entries.iter().any(|(key, _)| key.starts_with('$')) => {
+                out.collect_map([("$map", Entries(entries))])
+            }
+            Value::Map(entries) => Entries(entries).serialize(out),
+            value => value.serialize(out),
+        }
+    }
+}
+
+/// Converts [tagged](Tagged) JSON to plain JSON.
+pub(crate) fn untag(text: &str) -> Cow<'_, str> {
+    fn convert(json: &mut Json) {
+        let tag = |key| json.get(key).and_then(Json::as_str);
+        if let Some(bytes) = tag("$bytes") {
+            *json = BASE64_STANDARD.decode(bytes).ok().into();
+        } else if let Some(number) = tag("$int").or(tag("$float")) {
+            *json = number.parse::<i64>().ok().into();
+        } else if let Some(map) = json.get_mut("$map") {
+            *json = map.take();
+            let values = json.as_object_mut().into_iter().flatten();
+            values.for_each(|it| convert(it.1));
+        } else if let Json::Object(entries) = json {
+            entries.values_mut().for_each(convert);
+        } else if let Json::Array(values) = json {
+            values.iter_mut().for_each(convert);
+        }
+    }
+    if text.contains("{\"$")
+        && let Ok(mut json) = serde_json::from_str(text)
+    {
+        convert(&mut json);
+        return json.to_string().into();
+    }
+    text.into()
+}
+
 /// Serializes a value or container directly from the document. Only text and tree containers are copied first, one at a time.
 struct Borrowed<'a>(ItemRef<'a>, Shape);
 
 impl Serialize for Borrowed<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let shape = self.1;
+        let (shape, has_tags) = (self.1, self.1.values == ValueFormat::Tagged);
         match self.0 {
-            ItemRef::Value(value) => value.serialize(out),
+            ItemRef::Value(value) => Tagged(value, has_tags).serialize(out),
             ItemRef::Container(node, Kind::Map) => {
-                let entries = node.as_map().items().into_iter();
-                out.collect_map(entries.map(|(key, item)| (key, Self(item, shape))))
+                let items = node.as_map().items();
+                let is_wrapped = has_tags && items.iter().any(|it| it.0.starts_with('$'));
+                let entries = items
+                    .into_iter()
+                    .map(|(key, item)| (key, Self(item, shape)));
+                if is_wrapped {
+                    return out.collect_map([("$map", entries.collect::<BTreeMap<_, _>>())]);
+                }
+                out.collect_map(entries)
             }
             ItemRef::Container(node, Kind::List) => {
                 out.collect_seq(node.as_list().items().map(|item| Self(item, shape)))
             }
-            ItemRef::Container(node, Kind::Set) => out.collect_seq(node.as_set().iter()),
+            ItemRef::Container(node, Kind::Set) => {
+                out.collect_seq(node.as_set().iter().map(|it| Tagged(it, has_tags)))
+            }
             ItemRef::Container(node, Kind::Text) if shape.texts == TextFormat::Delta => {
                 let mut ops = out.serialize_seq(None)?;
                 node.as_text().try_for_each_segment(|text, embed, marks| {
@@ -117,7 +208,7 @@ impl Serialize for Borrowed<'_> {
             ItemRef::Container(node, Kind::Tree) if shape != Shape::default() => {
                 TreeLevel::below(node.as_tree(), shape, None, 0).serialize(out)
             }
-            item => item.to_value().serialize(out),
+            item => Tagged(&item.to_value(), has_tags).serialize(out),
         }
     }
 }

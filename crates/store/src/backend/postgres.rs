@@ -5,6 +5,7 @@
 
 mod blocking;
 mod bus;
+mod catalog;
 mod checkpoint;
 mod connection;
 mod exchange;

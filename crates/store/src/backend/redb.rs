@@ -10,6 +10,7 @@ mod power_cut;
 mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
@@ -75,6 +76,19 @@ struct Entry {
     number: u32,
     name: DocumentName,
     state: Mutex<State>,
+}
+
+impl Entry {
+    fn stored(&self) -> Stored {
+        let state = lock(&self.state);
+        Stored {
+            name: self.name.clone(),
+            version: state.head.version.clone(),
+            bytes: state.head.bytes + state.head.state_bytes,
+            damaged: state.damaged.is_some(),
+            healing: false,
+        }
+    }
 }
 
 #[derive(Default)]
@@ -370,17 +384,20 @@ impl Store for RedbStore {
     fn documents(&self) -> Result<Vec<Stored>, StoreError> {
         let documents = self.documents.read();
         let documents = documents.unwrap_or_else(PoisonError::into_inner);
-        let stored = |entry: &Arc<Entry>| {
-            let state = lock(&entry.state);
-            Stored {
-                name: entry.name.clone(),
-                version: state.head.version.clone(),
-                bytes: state.head.bytes + state.head.state_bytes,
-                damaged: state.damaged.is_some(),
-                healing: false,
-            }
-        };
-        Ok(documents.values().map(stored).collect())
+        Ok(documents.values().map(|it| it.stored()).collect())
+    }
+
+    fn document(&self, name: &DocumentName) -> Result<Option<Stored>, StoreError> {
+        let documents = self.documents.read();
+        let documents = documents.unwrap_or_else(PoisonError::into_inner);
+        Ok(documents.get(name).map(|it| it.stored()))
+    }
+
+    fn names(&self, from: &str, max: usize) -> Result<Vec<DocumentName>, StoreError> {
+        let documents = self.documents.read();
+        let documents = documents.unwrap_or_else(PoisonError::into_inner);
+        let following = documents.range::<str, _>((Bound::Included(from), Bound::Unbounded));
+        Ok(following.map(|it| it.0.clone()).take(max).collect())
     }
 
     fn version(&self, document: &DocumentName) -> Result<Option<VersionVector>, StoreError> {

@@ -34,6 +34,12 @@ pub(super) enum Problem {
     Unknown,
     #[error("the document is deleted; restore it, or read it with `deleted=show`")]
     Deleted,
+    #[error(
+        "the cursor is not from this relay and prefix, is from before a restore, or is over 30 days old; read again without `after`"
+    )]
+    CursorGone,
+    #[error("{0}")]
+    NoCatalog(String),
     #[error("the document was purged")]
     Gone,
     #[error(
@@ -125,7 +131,7 @@ impl Problem {
             Self::Unknown | Self::Deleted | Self::NoRoute => StatusCode::NOT_FOUND,
             Self::Method => StatusCode::METHOD_NOT_ALLOWED,
             Self::Encrypted | Self::NotPlain => StatusCode::CONFLICT,
-            Self::Gone => StatusCode::GONE,
+            Self::Gone | Self::CursorGone => StatusCode::GONE,
             Self::Changed => StatusCode::PRECONDITION_FAILED,
             Self::IncompleteBody => StatusCode::REQUEST_TIMEOUT,
             Self::Body(_) | Self::OverMax(_) => StatusCode::PAYLOAD_TOO_LARGE,
@@ -137,6 +143,7 @@ impl Problem {
             | Self::Buffers(_)
             | Self::Unconfirmed
             | Self::Authorizer
+            | Self::NoCatalog(_)
             | Self::Store(StoreError::Unavailable(_)) => StatusCode::SERVICE_UNAVAILABLE,
             Self::NotStored(_) | Self::TooLarge(_) | Self::MarksTooLarge(_) => {
                 StatusCode::INSUFFICIENT_STORAGE
@@ -153,6 +160,9 @@ impl Problem {
         if let Self::Rule(reason) = self {
             body["code"] = ErrorCode::RULE_REFUSED.as_str().into();
             body["paths"] = json!(reason.paths);
+        }
+        if matches!(self, Self::CursorGone) {
+            body["code"] = "CURSOR_GONE".into();
         }
         let mut answer = json_response(&body, None);
         *answer.status_mut() = self.status();

@@ -69,6 +69,7 @@ impl Judge {
 impl EventLoop {
     /// Starts judging writes, or replaces the rules. Writes that have no verdict yet get the new rules.
     pub(crate) fn set_rules(&mut self, rules: Arc<Rules>) {
+        self.select_fields(&rules);
         self.node.set_ruled_names(Arc::clone(&rules) as _);
         if let Some(sessions) = &self.sessions {
             sessions.access.keep_claims();

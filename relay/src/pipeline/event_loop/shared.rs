@@ -19,7 +19,6 @@ use crate::pipeline::judging::Job;
 use crate::pipeline::pending::Answer;
 use crate::pipeline::rollback;
 use crate::telemetry::metrics::DatabaseReport;
-use crate::webhook::ChangeKind;
 
 /// The maximum number of concurrent write batches, and of read batches. More than one, so that a slow statement does
 /// not hold up all documents.
@@ -168,10 +167,7 @@ impl EventLoop {
                     .extend(self.node.set_store_runs(clock::now(), vec![run]));
                 self.drain();
             }
-            DatabaseAnswer::Purged { document, existed } => {
-                if let Some(changed) = self.changed.as_ref().filter(|_| existed) {
-                    changed.note(&document, ChangeKind::Purged);
-                }
+            DatabaseAnswer::Purged(document) => {
                 self.on_broadcasts(vec![BusEvent::Message(database::purged(&document))]);
             }
         }

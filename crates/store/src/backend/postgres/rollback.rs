@@ -21,7 +21,7 @@ const COMPARE: &str = include_str!("rollback.sql");
 const READ: &str = "select seq from driftwood.owners where id = 'identity' and seq > 0";
 
 /// Whenever the row is written, its content changes, because it names the writing transaction.
-const EPOCH: &str = "select ('x' || left(encode(sha256(principal || int8send(seq)), 'hex'), 15))::bit(60)::bigint as epoch
+pub(super) const EPOCH: &str = "select ('x' || left(encode(sha256(principal || int8send(seq)), 'hex'), 15))::bit(60)::bigint as epoch
     from driftwood.owners where id = 'identity'";
 
 const STARTED: &str =

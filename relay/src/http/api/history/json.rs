@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::ops::ControlFlow;
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use driftwood_crdt::{
     Comparison, Doc, Dot, ItemRef, Kind, PathStep, TextRef, TimelineVersion, Unit,
 };
-use driftwood_crdt::{Value, VersionChange, VersionOp};
+use driftwood_crdt::{VersionChange, VersionOp};
 use driftwood_net::connection::Charge;
 use driftwood_sync::{AuthoredRange, Authors};
 use serde::ser::SerializeMap;
@@ -17,11 +16,9 @@ use serde_json::{Value as Json, json};
 
 use super::page_marks::PageMarks;
 use super::{Problem, Rejection};
+use crate::util::json::Tagged;
 
 const DIFF_BYTES_MAX: usize = 64 << 20;
-
-/// The largest integer that a JavaScript number holds exactly.
-const SAFE_INTEGER_MAX: u64 = (1 << 53) - 1;
 
 pub(super) fn line(json: &Json) -> Vec<u8> {
     format!("{json}\n").into_bytes()
@@ -111,36 +108,6 @@ pub(super) fn text_at<'a>(doc: &'a Doc, path: &str) -> Result<TextRef<'a>, Probl
 /// Formats the ID of a list element or tree node as the npm package does.
 fn node_id(dot: Dot) -> String {
     format!("{}:{}", dot.replica, dot.seq)
-}
-
-/// A value, and whether to tag what JSON cannot hold.
-struct Tagged<'a>(&'a Value, bool);
-
-impl Serialize for Tagged<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        struct Entries<'a>(&'a driftwood_crdt::ValueMap);
-        impl Serialize for Entries<'_> {
-            fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-                out.collect_map(self.0.iter().map(|(key, value)| (key, Tagged(value, true))))
-            }
-        }
-        match self.0 {
-            value if !self.1 => value.serialize(out),
-            Value::Bytes(bytes) => out.collect_map([("$bytes", BASE64_STANDARD.encode(bytes))]),
-            Value::Int(int) if int.unsigned_abs() > SAFE_INTEGER_MAX => {
-                out.collect_map([("$int", int.to_string())])
-            }
-            Value::Float(float) if !float.is_finite() => {
-                out.collect_map([("$float", float.to_string().replace("inf", "Infinity"))])
-            }
-            Value::List(values) => out.collect_seq(values.iter().map(|it| Self(it, true))),
-            Value::Map(entries) if entries.iter().any(|(key, _)| key.starts_with('$')) => {
-                out.collect_map([("$map", Entries(entries))])
-            }
-            Value::Map(entries) => Entries(entries).serialize(out),
-            value => value.serialize(out),
-        }
-    }
 }
 
 /// Whether to tag the values that JSON cannot hold, and the tree nodes in paths.
