@@ -50,6 +50,12 @@ export const sidebar: DefaultTheme.SidebarItem[] = [
     },
     { text: "Editors and frameworks", items: pages("editors/tiptap editors/prosemirror editors/* frameworks/*") },
     { text: "Operating a relay", items: pages("relay/configuration relay/*") },
+    {
+      text: "Upgrading to 0.2",
+      items: pages(
+        "upgrading/overview upgrading/editing upgrading/opening-and-saving upgrading/workspaces upgrading/editors upgrading/node upgrading/http-api upgrading/rust upgrading/relay upgrading/*",
+      ),
+    },
     { text: "Reference", items: [...pages("reference/* performance"), { text: "Changelog", link: "/CHANGELOG" }] },
     {
       text: "For contributors",

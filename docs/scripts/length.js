@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { pages, report, root } from "./pages.js";
 
 const MAX_WORDS = 1200;
-const TEACHING_PAGE = /^docs\/(getting-started|guides|concepts|editors|frameworks)\//;
+const TEACHING_PAGE = /^docs\/(getting-started|guides|concepts|editors|frameworks|upgrading)\//;
 
 const paths = pages.map(({ path }) => path).filter((path) => TEACHING_PAGE.test(path));
 /** @type {string[]} */

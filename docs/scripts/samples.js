@@ -1,5 +1,5 @@
 /**
- * Compiles every TypeScript sample under `strict` against the built package, and runs those marked `ts run`.
+ * Compiles every TypeScript sample under `strict` against the built package, except those marked `ts old`, and runs those marked `ts run`.
  * Also checks that every page with a Rust sample is a doctest. internals/writing-docs.md has the conventions.
  */
 import { spawnSync } from "node:child_process";
@@ -40,6 +40,7 @@ for (const { path, tokens } of pages) {
     if (type !== "fence") continue;
     const [language, flag] = info.split(/[ ,]/);
     const line = (map?.[0] ?? 0) + 2;
+    if (flag === "old") continue;
     if (language === "ts" || language === "tsx") {
       const context = /^<!-- context:(.*)-->/s.exec(tokens[i - 1]?.content ?? "")?.[1] ?? "";
       const file = join(folder, `${samples.length}.${language}`);

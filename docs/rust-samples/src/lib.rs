@@ -24,4 +24,7 @@ mod pages {
 
     #[doc = include_str!("../../../docs/guides/rust-encryption.md")]
     struct EncryptionGuide;
+
+    #[doc = include_str!("../../../docs/upgrading/rust.md")]
+    struct Upgrading;
 }
