@@ -79,12 +79,13 @@ const { output } = await build({
   },
   write: false,
 });
-// A page loads this entry before all others, so it gets its own copy of the few functions that it shares with them.
-const preview = await build({ input: fileURLToPath(at("dist/preview.js")), output: { minify: true }, write: false });
+// These entries work without the module, so each gets its own copy of the few functions that it shares with the others.
+const standalone = await Promise.all(["preview.js", "changes.js"].map((name) =>
+  build({ input: fileURLToPath(at(`dist/${name}`)), output: { minify: true }, write: false })));
 for (const name of await readdir(at("dist"), { recursive: true })) {
   if (name.endsWith(".js")) await rm(at(`dist/${name}`));
 }
-for (const { fileName, code } of [...output, ...preview.output]) await writeFile(at(`dist/${fileName}`), code);
+for (const { fileName, code } of [...output, ...standalone.flatMap((it) => it.output)]) await writeFile(at(`dist/${fileName}`), code);
 // The licences of bundled packages require their notices to ship with them.
 const notices = [["diff", "diff/package.json"], ["@noble/ciphers", "@noble/ciphers/chacha.js"], ["@noble/hashes", "@noble/hashes/sha2.js"]].map(async ([name, file]) =>
   `This package bundles part of the npm package "${name}".\n\n${await readFile(new URL("LICENSE", import.meta.resolve(file)), "utf8")}`);
