@@ -59,10 +59,10 @@ export function routes(relay, token = key.admin, document = NAME) {
   };
 }
 
-export async function signedIn(t, relay, sub) {
+export async function signedIn(t, relay, sub, claims = {}) {
   const doc = await open(NAME, {
     relay: relay.url,
-    token: key.token({ sub }),
+    token: key.token({ sub, ...claims }),
     namespace: randomUUID(),
     storage: "memory",
   });

@@ -4,6 +4,7 @@ import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, it } from "node:test";
 import { isDeepStrictEqual } from "node:util";
+import { history as historyOf } from "../../wasm/dist/history.js";
 import { device } from "./expiry.mjs";
 import {
   AUTH,
@@ -20,7 +21,7 @@ import {
   routes,
   signedIn,
 } from "./history.mjs";
-import { run, scratch, startRelay, until } from "./support.mjs";
+import { run, scratch, service, startRelay, until } from "./support.mjs";
 
 const files = (folder) =>
   readdirSync(folder, { recursive: true, withFileTypes: true })
@@ -284,6 +285,47 @@ await describe("version history", { concurrency: 3 }, () => {
     assert.deepEqual([ok, /1 histories, 1 damaged/.test(output)], [false, true]);
     await relay.stop();
     assert.match((await run(["doctor", ...HISTORY, "--data", data])).output, /notes\/plan.*damaged/);
+  });
+
+  void it("takes the right to history from a token, a rule or the endpoint", async (t) => {
+    const answers = {
+      auditor: { right: "read", history: true },
+      helper: { right: "write", history: false },
+      flagged: { right: "none", history: true },
+      broken: { right: "read", history: "yes" },
+    };
+    const endpoint = await service(t, ({ body }) => answers[JSON.parse(body).user] ?? { right: "none" });
+    const rules = ["--auth-rule", "{audits}/*: read+history", "--auth-rule", "{edits}/*: write+no-history"];
+    const relay = await startRelay(t, ["--auth-key", key.file, "--authorize-url", endpoint.url, ...rules, ...HISTORY]);
+    const grant = (right, history, prefix = "notes/") => ({ prefix, right, history });
+    const ada = await signedIn(t, relay, "ada", { docs: [grant("write", true)] });
+    await ada.text("body").insert(0, "Salary: 4471").saved("relay");
+    const [{ id }] = await historyOf(ada).list();
+    await ada.text("body").delete(6, 6).saved("relay");
+
+    const helper = await signedIn(t, relay, "cy", { docs: [grant("write", false)] });
+    await helper.text("body").insert(6, "!").saved("relay");
+    await assert.rejects(historyOf(helper).list(), { code: "HISTORY_FORBIDDEN", message: /`history` flag/ });
+
+    for (const [claims, expected] of [
+      [{ docs: [grant("read", true)] }, [200, 403]],
+      [{ docs: [grant("admin", false)] }, [403, 403]],
+      [{ docs: [grant("write", false), grant("read", true, "other/")] }, [403, 403]],
+      [{ docs: [grant("write", false), grant("read", true)] }, [200, 200]],
+      [{ docs: [grant("read", "yes")] }, [401, 401]],
+      [{ audits: "notes", docs: [grant("read", false)] }, [200, 403]],
+      [{ edits: "notes" }, [403, 403]],
+      [{ edits: "notes", audits: "notes" }, [200, 200]],
+      [{ sub: "auditor" }, [200, 403]],
+      [{ sub: "helper" }, [403, 403]],
+      [{ sub: "flagged" }, [403, 403]],
+      [{ sub: "flagged", edits: "notes" }, [200, 200]],
+      [{ sub: "broken" }, [503, 503]],
+    ]) {
+      const { call } = routes(relay, key.token(claims));
+      const [read, restored] = [await call("GET", `/versions/${id}`), await call("POST", `/versions/${id}/restore`)];
+      assert.deepEqual([read.status, restored.status], expected, JSON.stringify(claims));
+    }
   });
 
   void it("lets readers see the history only with --history-access read", async (t) => {

@@ -21,16 +21,16 @@ use driftwood_crdt::Value;
 use driftwood_net::clock;
 use driftwood_store::StoreError;
 use driftwood_store::postgres::Database;
-use driftwood_sync::{RevocationEntry, Rights};
+use driftwood_sync::{DocumentName, RevocationEntry, Rights};
 use tokio::sync::{mpsc, oneshot};
 
-pub(crate) use self::authorizer::{Authorizer, Target};
+pub(crate) use self::authorizer::{Answer, Authorizer, Target};
 use self::requests::Requests;
 pub(crate) use self::requests::{Interruption, RunningRequest};
 pub(crate) use self::revocation::{Action, Denylist, Revocation};
 pub(crate) use self::rules::Rule;
 pub(crate) use self::sessions::{Effect, Resource, Sessions, Update};
-use crate::auth::{Fingerprint, Keys, TokenError};
+use crate::auth::{Fingerprint, Keys, Need, Permission, TokenError};
 use crate::util::json::to_value;
 
 /// How often a shared database is asked for new revocations.
@@ -48,6 +48,8 @@ const REVOCATION_POLL_OVERLAP: Duration = Duration::from_secs(60);
 pub(crate) struct Login {
     /// The rights that the token and the rules grant.
     pub(crate) rights: Rights,
+    /// The `history` flag of each grant in `rights`. Only HTTP routes serve history, so the sync node does not know the flags.
+    history: Vec<Option<bool>>,
     /// All claims of the token, kept only if write rules may read them.
     pub(crate) claims: Option<Arc<Value>>,
     token: Fingerprint,
@@ -57,6 +59,21 @@ pub(crate) struct Login {
     logged_in_s: u64,
     /// The token itself, kept only if there is an authorization endpoint to send it to.
     bearer: String,
+}
+
+impl Login {
+    /// Whether the token or a rule grants what a request needs. O(grants).
+    pub(crate) fn meets(&self, document: &DocumentName, need: Need) -> bool {
+        let mut grants = self.rights.grants.iter().enumerate();
+        self.rights.relay
+            || grants.any(|(index, grant)| {
+                let (right, history) = (
+                    Some(grant.right),
+                    self.history.get(index).copied().flatten(),
+                );
+                grant.scope.includes(document) && Permission { right, history }.meets(need)
+            })
+    }
 }
 
 /// The access policy of a relay that has authentication on.
@@ -121,12 +138,11 @@ impl Access {
     fn verify(&self, token: &[u8]) -> Result<Login, TokenError> {
         let now = clock::system();
         let verified = self.keys.authenticate(token, now)?;
-        let mut rights = verified.rights;
-        rights.grants.extend(
-            self.rules
-                .iter()
-                .flat_map(|rule| rule.grants(&verified.claims)),
-        );
+        let (mut rights, mut history) = (verified.rights, verified.history);
+        for rule in &self.rules {
+            rights.grants.extend(rule.grants(&verified.claims));
+            history.resize(rights.grants.len(), rule.history);
+        }
         let bearer = self
             .authorizer
             .as_ref()
@@ -134,6 +150,7 @@ impl Access {
         let keeps_claims = self.keeps_claims.load(Ordering::Relaxed);
         let login = Login {
             rights,
+            history,
             claims: keeps_claims.then(|| Arc::new(to_value(&verified.claims))),
             token: verified.token,
             key: verified.key,

@@ -6,6 +6,7 @@ mod claims;
 mod crypto;
 mod jwt;
 mod key;
+mod permission;
 mod set;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,7 @@ use self::jwt::Jwt;
 use self::key::Key;
 pub use self::key::KeyError;
 pub(crate) use self::key::{KeyKind, make as make_key, public_key};
+pub(crate) use self::permission::{Need, Permission, RightArgument};
 pub(crate) use self::set::KeySet;
 
 /// Why a token is not accepted.
@@ -82,6 +84,8 @@ impl Fingerprint {
 /// A valid token.
 pub(crate) struct Verified {
     pub(crate) rights: Rights,
+    /// The `history` flag of each grant in `rights`.
+    pub(crate) history: Vec<Option<bool>>,
     pub(crate) claims: Value,
     pub(crate) issued_s: Option<u64>,
     pub(crate) key: Fingerprint,
@@ -197,6 +201,7 @@ impl Keys {
             return Err(TokenError::Audience);
         }
         let ours = Claims::from_json(&claims)?;
+        let history = ours.docs.iter().map(|it| it.history).collect();
         let (issued_s, rights) = (ours.iat.map(|time| time.0), ours.rights(now)?);
         if claims["aud"].is_null() && self.audience.is_some() && !self.is_audience_optional {
             // A peer token signed with a local key may omit `aud`, because a relay presents the same token to all its
@@ -209,6 +214,7 @@ impl Keys {
         Ok(Verified {
             issued_s,
             rights,
+            history,
             claims,
             key,
             token: jwt.fingerprint(),

@@ -15,7 +15,7 @@ use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::Instant;
 
 use super::{Login, Revocation, lock};
-use crate::auth::Fingerprint;
+use crate::auth::{Fingerprint, Need, Permission};
 use crate::util::http_client::{self, Endpoint, FetchError};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -58,12 +58,18 @@ pub(crate) type Decision = Result<Option<Right>, Unavailable>;
 #[derive(Clone)]
 pub(crate) struct Answer {
     pub(crate) decision: Decision,
+    history: Option<bool>,
     /// The documents under the requested prefix that are shared with the user one by one, if the endpoint names them.
     pub(crate) shares: Option<Shares>,
     pub(super) expires: Instant,
 }
 
 impl Answer {
+    pub(crate) fn meets(&self, need: Need) -> Result<bool, Unavailable> {
+        let (right, history) = (self.decision?, self.history);
+        Ok(Permission { right, history }.meets(need))
+    }
+
     fn is_fresh(&self) -> bool {
         Instant::now() < self.expires
     }
@@ -223,11 +229,13 @@ impl Authorizer {
         match self.request(login, target).await {
             Ok(Reply {
                 right,
+                history,
                 prefix,
                 shares,
             }) => {
                 let answer = Answer {
                     decision: Ok(right),
+                    history,
                     shares,
                     expires: Instant::now() + self.lifetime,
                 };
@@ -250,6 +258,7 @@ impl Authorizer {
                 }
                 Answer {
                     decision: Err(Unavailable),
+                    history: None,
                     shares: None,
                     expires: Instant::now() + RETRY_DELAY,
                 }
@@ -278,6 +287,7 @@ impl Authorizer {
 #[derive(Default)]
 struct Reply {
     right: Option<Right>,
+    history: Option<bool>,
     /// The prefix that `right` applies to, if the app names one.
     prefix: Option<String>,
     shares: Option<Shares>,
@@ -288,11 +298,13 @@ impl Reply {
         #[derive(Deserialize)]
         struct Json {
             right: String,
+            history: Option<bool>,
             prefix: Option<String>,
             documents: Option<serde_json::Value>,
         }
-        let invalid =
-            || FetchError("expected JSON whose `right` is none, read, write or admin".into());
+        let invalid = || {
+            FetchError("expected JSON whose `right` is none, read, write or admin, and whose optional `history` is a boolean".into())
+        };
         let text = driftwood_net::text::decode(body).map_err(|_| invalid())?;
         let json: Json = serde_json::from_str(&text).map_err(|_| invalid())?;
         let shares = match (target, json.documents) {
@@ -311,6 +323,7 @@ impl Reply {
         }
         Ok(Self {
             right: parse_right(&json.right).map_err(|()| invalid())?,
+            history: json.history,
             prefix,
             shares,
         })
@@ -362,6 +375,7 @@ mod tests {
         let target = Target::Document("notes/trip".into());
         let answer = Answer {
             decision: Ok(Some(Right::Write)),
+            history: None,
             shares: None,
             expires: Instant::now() + Duration::from_secs(3_600),
         };

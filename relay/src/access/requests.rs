@@ -3,12 +3,12 @@
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
-use driftwood_sync::{DocumentName, Right};
+use driftwood_sync::DocumentName;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::{Access, Login, Revocation, Target, lock};
-use crate::auth::TokenError;
+use crate::auth::{Need, TokenError};
 
 /// The reason why a running HTTP request must be aborted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -28,14 +28,14 @@ pub(crate) enum Interruption {
 pub(crate) struct RunningRequest {
     login: OnceLock<Login>,
     /// The rights that the request relies on.
-    needs: Mutex<Vec<(Target, Right)>>,
+    needs: Mutex<Vec<(Target, Need)>>,
     interruption: watch::Sender<Option<Interruption>>,
 }
 
 impl RunningRequest {
     /// Records that the request relies on a right.
-    pub(crate) fn needs(&self, target: Target, right: Right) {
-        lock(&self.needs).push((target, right));
+    pub(crate) fn needs(&self, target: Target, need: Need) {
+        lock(&self.needs).push((target, need));
     }
 
     /// Resolves with the reason when the request must be aborted, or with `None` when the request has been dropped.
@@ -67,7 +67,7 @@ impl RunningRequest {
                 || !rights.relay && !self.covered_needs(revocation).is_empty())
     }
 
-    fn covered_needs(&self, revocation: &Revocation) -> Vec<(Target, Right)> {
+    fn covered_needs(&self, revocation: &Revocation) -> Vec<(Target, Need)> {
         let mut needs = lock(&self.needs).clone();
         needs.retain(|(target, _)| match target {
             Target::Document(name) => revocation.covers_document(name),
@@ -84,14 +84,14 @@ impl RunningRequest {
         revocation: &Revocation,
         grace: Duration,
     ) {
-        for (target, right) in self.covered_needs(revocation) {
+        for (target, need) in self.covered_needs(revocation) {
             let granted = match &target {
                 Target::Document(name) => DocumentName::new(name).ok(),
                 Target::Prefix(_) => None,
             };
             // A right that the token or an `--auth-rule` grants does not depend on the authorization endpoint, so it
             // needs no recheck.
-            if granted.and_then(|name| self.login().rights.to(&name)) >= Some(right) {
+            if granted.is_some_and(|name| self.login().meets(&name, need)) {
                 continue;
             }
             // The task holds only a weak reference. If it kept a finished request alive, it could close the connection
@@ -106,9 +106,9 @@ impl RunningRequest {
                     return;
                 };
                 let answer = timeout(grace, authorizer.ask(&login, &target)).await;
-                let reason = match answer.map(|answer| answer.decision) {
-                    Ok(Ok(granted)) if granted >= Some(right) => return,
-                    Ok(Ok(_)) => Interruption::Forbidden,
+                let reason = match answer.map(|answer| answer.meets(need)) {
+                    Ok(Ok(true)) => return,
+                    Ok(Ok(false)) => Interruption::Forbidden,
                     _ => Interruption::Unavailable,
                 };
                 if let Some(request) = request.upgrade() {

@@ -8,6 +8,8 @@ use std::str::FromStr;
 use driftwood_sync::{Grant, Right, Scope};
 use serde_json::Value;
 
+use crate::auth::RightArgument;
+
 /// The maximum number of grants from one rule. A rule with several list-valued claims yields one grant per combination.
 const GRANTS_MAX: usize = 1_024;
 
@@ -18,6 +20,8 @@ pub(crate) struct Rule {
     tail: String,
     is_prefix: bool,
     right: Right,
+    /// The `history` flag of the rule's grants.
+    pub(super) history: Option<bool>,
 }
 
 impl FromStr for Rule {
@@ -29,12 +33,8 @@ impl FromStr for Rule {
             .rsplit_once(':')
             .filter(|(pattern, _)| !pattern.trim().is_empty())
             .ok_or_else(|| invalid("expected PATTERN:RIGHT, such as `users/{sub}/*:write`"))?;
-        let right = match right.trim() {
-            "read" => Right::Read,
-            "write" => Right::Write,
-            "admin" => Right::Admin,
-            _ => return Err(invalid("the right must be read, write or admin")),
-        };
+        let RightArgument { right, history } =
+            (right.trim().parse()).map_err(|problem: String| invalid(&problem))?;
         let mut rest = pattern.trim();
         if rest.strip_suffix('*').unwrap_or(rest).contains('*') {
             return Err(invalid("`*` is allowed only at the end"));
@@ -60,6 +60,7 @@ impl FromStr for Rule {
             tail: rest.trim_end_matches('*').to_owned(),
             is_prefix: rest.ends_with('*'),
             right,
+            history,
         })
     }
 }
@@ -155,6 +156,7 @@ mod tests {
             "a",
             ":read",
             "a:own",
+            "a:read+own",
             "{sub}*:read",
             "{a}-{b}:read",
             "{sub:read",

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use driftwood_sync::{Grant, Right, Rights, Scope, Time};
 use serde::{Deserialize, Serialize};
 
-use super::TokenError;
+use super::{RightArgument, TokenError};
 
 /// The tolerated clock skew for `nbf`.
 const SKEW_MS: u64 = 60_000;
@@ -85,6 +85,9 @@ pub(crate) struct DocClaim {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     prefix: Option<String>,
     right: RightClaim,
+    /// Whether the grant includes the version history. The default follows from `--history-access`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) history: Option<bool>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,7 +109,7 @@ impl Claims {
             } else if !claims["nbf"].is_number() && !claims["nbf"].is_null() {
                 "`nbf` must be a number"
             } else {
-                "`docs` must be a list of { name or prefix, right }"
+                "`docs` must be a list of { name or prefix, right }, each with an optional boolean `history`"
             })
         })
     }
@@ -155,6 +158,7 @@ impl DocClaim {
             name: None,
             prefix: Some(String::new()),
             right: RightClaim::Admin,
+            history: None,
         }
     }
 
@@ -183,11 +187,11 @@ impl FromStr for DocClaim {
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || format!("`{text}` is not NAME:RIGHT, such as `notes/*:write`");
         let (name, right) = text.rsplit_once(':').ok_or_else(wrong)?;
+        let RightArgument { right, history } = right.parse()?;
         let right = match right {
-            "read" => RightClaim::Read,
-            "write" => RightClaim::Write,
-            "admin" => RightClaim::Admin,
-            other => return Err(format!("`{other}` is not a right: read, write or admin")),
+            Right::Read => RightClaim::Read,
+            Right::Write => RightClaim::Write,
+            Right::Admin => RightClaim::Admin,
         };
         let (name, prefix) = match name.strip_suffix('*') {
             Some(prefix) => (None, Some(prefix.to_owned())),
@@ -198,6 +202,7 @@ impl FromStr for DocClaim {
             name,
             prefix,
             right,
+            history,
         })
     }
 }

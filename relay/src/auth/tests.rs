@@ -358,7 +358,20 @@ fn document_claim_is_parsed_from_name_colon_right_syntax() {
         parsed("a:b:admin"),
         Ok(json!({"name": "a:b", "right": "admin"}))
     );
-    for bad in ["notes", ":read", "notes:", "notes:own", ""] {
+    for (text, history) in [("a+b:read+history", true), ("a+b:read+no-history", false)] {
+        let expected = json!({"name": "a+b", "right": "read", "history": history});
+        assert_eq!(parsed(text), Ok(expected));
+    }
+    for bad in [
+        "notes",
+        ":read",
+        "notes:",
+        "notes:own",
+        "",
+        "a:history",
+        "a:read+",
+        "a:read+write",
+    ] {
         assert!(parsed(bad).is_err(), "{bad}");
     }
 }

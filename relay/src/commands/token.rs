@@ -24,7 +24,7 @@ pub struct Args {
     #[arg(long, value_name = "NAME")]
     sub: Option<String>,
 
-    /// Grant read, write or admin on a document, or on a prefix if NAME ends in `*`; repeatable
+    /// Grant read, write or admin on a document, or on a prefix if NAME ends in `*`; RIGHT may end in +history or +no-history; repeatable
     #[arg(long = "doc", value_name = "NAME:RIGHT")]
     docs: Vec<DocClaim>,
 

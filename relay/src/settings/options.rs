@@ -221,7 +221,7 @@ pub struct Options {
         env = "DRIFTWOOD_HISTORY_KEEP"
     )]
     pub history_keep: Option<String>,
-    /// The right that reading the history needs: read, write or admin [default: write]
+    /// The least right that includes the history, for grants without a `history` flag: read, write or admin [default: write]
     #[arg(
         global = true,
         long,

@@ -10,8 +10,9 @@ use futures_util::{StreamExt as _, stream};
 use tokio::time::timeout;
 
 use super::problem::Problem;
-use crate::access::{Login, Target};
+use crate::access::{Answer, Login, Target};
 use crate::attachments::replication::PEER_HEADER;
+use crate::auth::Need;
 use crate::http::proxy::Remote;
 use crate::http::{HttpState, bearer};
 use crate::rules::{Claims, no_claims};
@@ -80,11 +81,28 @@ impl Caller {
         document: &DocumentName,
         right: Right,
     ) -> Result<(), Problem> {
+        self.rely_on(state, document, Need::Level(right)).await
+    }
+
+    pub(super) async fn require_history(
+        &self,
+        state: &HttpState,
+        document: &DocumentName,
+    ) -> Result<(), Problem> {
+        self.rely_on(state, document, history_need(state)).await
+    }
+
+    async fn rely_on(
+        &self,
+        state: &HttpState,
+        document: &DocumentName,
+        need: Need,
+    ) -> Result<(), Problem> {
         let target = Target::Document(document.as_str().into());
         // Record the dependency before querying the authorization endpoint, so that a revocation during the query also
         // applies to this request.
-        rely_on(state, &target, right);
-        let allowed = self.has(state, document, right).await?;
+        record_need(state, target, need);
+        let allowed = self.meets(state, document, need).await?;
         allowed.then_some(()).ok_or(Problem::Forbidden)
     }
 
@@ -95,8 +113,30 @@ impl Caller {
         document: &DocumentName,
         right: Right,
     ) -> Result<bool, Problem> {
+        self.meets(state, document, Need::Level(right)).await
+    }
+
+    pub(super) async fn has_history(
+        &self,
+        state: &HttpState,
+        document: &DocumentName,
+    ) -> Result<bool, Problem> {
+        self.meets(state, document, history_need(state)).await
+    }
+
+    async fn meets(
+        &self,
+        state: &HttpState,
+        document: &DocumentName,
+        need: Need,
+    ) -> Result<bool, Problem> {
+        if self.0.as_ref().is_none_or(|it| it.meets(document, need)) {
+            return Ok(true);
+        }
         let target = Target::Document(document.as_str().into());
-        Ok(self.may(document, right) || self.ask(state, target).await?.0 >= Some(right))
+        let answer = self.answer(state, &target).await?;
+        let meets = answer.map_or(Ok(false), |it| it.meets(need));
+        meets.map_err(|_| Problem::Authorizer)
     }
 
     /// Returns one of `documents` that the caller may read. Those that the token or a cached answer allows are tried first,
@@ -158,7 +198,11 @@ impl Caller {
         }
         let (right, shares) = self.ask(state, Target::Prefix(prefix.into())).await?;
         if let Some((login, right)) = self.0.as_mut().zip(right) {
-            rely_on(state, &Target::Prefix(prefix.into()), Right::Read);
+            record_need(
+                state,
+                Target::Prefix(prefix.into()),
+                Need::Level(Right::Read),
+            );
             login.rights.grants.push(Grant {
                 scope: Scope::Prefix(prefix.into()),
                 right,
@@ -172,21 +216,32 @@ impl Caller {
         state: &HttpState,
         target: Target,
     ) -> Result<(Option<Right>, Option<Shares>), Problem> {
-        let authorizer = state.access.as_ref().and_then(|it| it.authorizer.as_ref());
-        let Some((authorizer, login)) = authorizer.zip(self.0.as_ref()) else {
+        let Some(answer) = self.answer(state, &target).await? else {
             return Ok((None, None));
         };
-        let answer = timeout(AUTHORIZE_TIMEOUT, authorizer.ask(login, &target)).await;
-        answer
-            .ok()
-            .and_then(|answer| Some((answer.decision.ok()?, answer.shares)))
-            .ok_or(Problem::Authorizer)
+        let right = answer.decision.map_err(|_| Problem::Authorizer)?;
+        Ok((right, answer.shares))
+    }
+
+    /// Returns `None` if there is no authorization endpoint.
+    async fn answer(&self, state: &HttpState, target: &Target) -> Result<Option<Answer>, Problem> {
+        let authorizer = state.access.as_ref().and_then(|it| it.authorizer.as_ref());
+        let Some((authorizer, login)) = authorizer.zip(self.0.as_ref()) else {
+            return Ok(None);
+        };
+        let answer = timeout(AUTHORIZE_TIMEOUT, authorizer.ask(login, target)).await;
+        answer.map(Some).map_err(|_| Problem::Authorizer)
     }
 }
 
+fn history_need(state: &HttpState) -> Need {
+    let default = state.api.history.settings.access;
+    Need::History { default }
+}
+
 /// Records that the running request depends on `target`, so that a matching revocation interrupts it.
-fn rely_on(state: &HttpState, target: &Target, right: Right) {
+fn record_need(state: &HttpState, target: Target, need: Need) {
     if let Some(request) = state.interrupter.request() {
-        request.needs(target.clone(), right);
+        request.needs(target, need);
     }
 }

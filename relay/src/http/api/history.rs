@@ -109,12 +109,27 @@ impl Route {
             .ok_or(Rejection::Method(allowed))
     }
 
-    /// The right that the request needs in addition to the one for reading the history.
-    fn right(&self) -> Right {
-        match self {
+    /// Requires the route's level and the right to the history. They may come from different grants.
+    async fn authorize(
+        &self,
+        state: &HttpState,
+        caller: &Caller,
+        name: &DocumentName,
+    ) -> Result<(), Rejection> {
+        let right = match self {
             Self::Name(_) | Self::Restore(_) => Right::Write,
             Self::Forget => Right::Admin,
             _ => Right::Read,
+        };
+        match caller.require(state, name, right).await {
+            Err(Problem::Forbidden) => return Err(Rejection::Forbidden(right)),
+            allowed => allowed?,
+        }
+        match caller.require_history(state, name).await {
+            Err(Problem::Forbidden) => {
+                Err(Rejection::NoHistoryRight(state.api.history.settings.access))
+            }
+            allowed => Ok(allowed?),
         }
     }
 }
@@ -164,11 +179,7 @@ async fn route(
     if !history.settings.covers(&name) {
         return Err(Rejection::Unsupported);
     }
-    let right = route.right().max(history.settings.access);
-    match caller.require(&state, &name, right).await {
-        Err(Problem::Forbidden) => return Err(Rejection::Forbidden(right)),
-        allowed => allowed?,
-    }
+    route.authorize(&state, &caller, &name).await?;
     let mut bytes_max = NAME_BODY_BYTES_MAX as u64;
     if matches!(route, Route::Restore(_)) && head.method == Method::PUT {
         let stated = body.size_hint().upper().unwrap_or(u64::MAX);

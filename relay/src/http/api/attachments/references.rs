@@ -166,12 +166,7 @@ impl Call<'_> {
         if files.is_empty() {
             return Ok(true);
         }
-        if !history.settings.covers(name)
-            || !self
-                .caller
-                .has(self.state, name, history.settings.access)
-                .await?
-        {
+        if !history.settings.covers(name) || !self.caller.has_history(self.state, name).await? {
             return Ok(false);
         }
         // A history changes without its document, so a result is reused only for a time.

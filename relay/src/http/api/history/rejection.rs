@@ -17,6 +17,8 @@ pub(super) enum Rejection {
     History(#[from] HistoryError),
     #[error("this request to the history needs the right `{}` on the document", name_of(*.0))]
     Forbidden(Right),
+    #[error("no grant includes the document's history; it needs one with the `history` flag, or one with the right `{}` that does not turn the flag off", name_of(*.0))]
+    NoHistoryRight(Right),
     #[error("this relay keeps no history for the document; start it with --history PREFIX")]
     Unsupported,
     #[error(
@@ -82,7 +84,7 @@ impl Rejection {
                 | HistoryError::Setup(_)
                 | HistoryError::Store(_) => (503, "UNAVAILABLE"),
             },
-            Self::Forbidden(_) => (403, "HISTORY_FORBIDDEN"),
+            Self::Forbidden(_) | Self::NoHistoryRight(_) => (403, "HISTORY_FORBIDDEN"),
             Self::Unsupported | Self::Encrypted => (501, "HISTORY_UNSUPPORTED"),
             Self::DiffTooLarge(_) | Self::ResponseTooLarge(_) => (507, "HISTORY_TOO_LARGE"),
             Self::Overtaken => (409, "RESTORE_OVERTAKEN"),
