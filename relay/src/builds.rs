@@ -4,6 +4,7 @@
 //! size limit or a request for tombstones. It first measures the log, and reserves its memory in [`lanes`]. A document that can
 //! never fit is refused. Every function here blocks.
 
+pub(crate) mod bases;
 pub(crate) mod first_download;
 pub(crate) mod kept;
 mod lanes;
@@ -20,6 +21,7 @@ use driftwood_store::{Store, StoreError};
 use driftwood_sync::DocumentName;
 use driftwood_sync::encryption::is_reserved;
 
+use self::bases::Bases;
 use self::first_download::FirstDownloads;
 use self::kept::{Kept, Occupied};
 use self::lanes::Lanes;
@@ -62,6 +64,7 @@ pub(crate) struct Builds {
     /// `set_aside`).
     maintenance: Mutex<()>,
     pub(crate) kept: Arc<Kept>,
+    pub(crate) bases: Bases,
     pub(crate) set_aside: SetAside,
     pub(crate) first_downloads: FirstDownloads,
     pub(crate) stopped_histories: StoppedHistories,
@@ -133,6 +136,7 @@ impl Builds {
             decoded_max,
             maintenance: Mutex::default(),
             kept: Arc::new(Kept::new(memory)),
+            bases: Bases::new(memory),
             set_aside,
             first_downloads: FirstDownloads::new(memory),
             stopped_histories: StoppedHistories::default(),

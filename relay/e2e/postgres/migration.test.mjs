@@ -23,7 +23,7 @@ const FIRST_SCHEMA = readFileSync(join(root, "crates/store/src/backend/postgres/
   "\r\n",
   "\n",
 );
-const CURRENT = "Driftwood schema revision 6";
+const CURRENT = "Driftwood schema revision 7";
 
 /** @param {Database} database */
 const revision = (database) => database.sql("SELECT obj_description('driftwood.meta'::regclass)");
@@ -63,6 +63,7 @@ await suite("migration", 4, (test) => {
     const ada = await client(t, running, "plan");
     await ada.save("early", 1);
     assert.equal(await revision(database), "");
+    assert.match((await running.request("/api/documents/plan?hold=1m")).text, /GRANT this user/);
 
     const progress = { value: 0, isUpgraded: false };
     const writing = (async () => {

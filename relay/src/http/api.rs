@@ -5,6 +5,7 @@
 
 mod apply;
 pub(crate) mod attachments;
+mod base;
 mod caller;
 mod change;
 mod change_memory;
@@ -31,6 +32,7 @@ use axum::routing::{MethodRouter, get};
 use driftwood_crdt::{Doc, VersionVector};
 use driftwood_net::clock;
 use driftwood_net::connection::{BufferBudget, Charge};
+use driftwood_store::postgres::HeldState;
 use driftwood_store::{Store, StoreError, Stored, empty_document};
 use driftwood_sync::{DocumentName, Limits, RateLimiter, Right, deletion};
 use serde::Deserialize;
@@ -46,15 +48,16 @@ use self::last_writes::LastWrites;
 use self::problem::Problem;
 use super::HttpState;
 use super::proxy::Remote;
+use crate::builds::bases::HOLD_TIME_MAX;
 use crate::builds::kept::{Merged, State};
-use crate::builds::{Builds, Needs, Reservation, sealed_log};
+use crate::builds::{BUILD_FACTOR, Builds, Needs, Reservation, sealed_log};
 use crate::history::History;
 use crate::pipeline::event_loop::Budgets;
 use crate::pipeline::purge_status::Lift;
 use crate::settings::memory::HTTP_CONNECTION_BYTES;
 use crate::util::json::{Shape, TextFormat, TreeFormat};
 use crate::util::keyed_lock::KeyedLock;
-use crate::util::merge;
+use crate::util::{duration, merge};
 
 /// The largest body of a request.
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -246,6 +249,81 @@ struct ReadQuery {
     deleted: Deleted,
     /// The most bytes of JSON that the caller accepts, before compression.
     max: Option<u64>,
+    /// How long the version must stay available as the base of a write.
+    hold: Option<String>,
+}
+
+fn hold_time(text: &str) -> Result<Duration, Problem> {
+    let time = duration::parse(text).filter(|it| !it.is_zero() && *it <= HOLD_TIME_MAX);
+    time.ok_or_else(|| Problem::Bad("`hold` must be a time from 1s to 1h, such as 10m".into()))
+}
+
+/// An authorized read of a document.
+struct Read {
+    name: DocumentName,
+    principal: Option<Arc<str>>,
+    format: Format,
+    deleted: Deleted,
+    if_none_match: Option<EntityTags>,
+    hold: Option<Duration>,
+}
+
+impl Read {
+    /// Blocks.
+    fn answer(
+        &self,
+        store: &dyn Store,
+        builds: &Builds,
+        charge: Charge,
+    ) -> Result<Answer, Problem> {
+        let version = store.version(&self.name)?.filter(|it| !it.is_empty());
+        let version = version.ok_or(Problem::Unknown)?;
+        if self.deleted.hides(&version) {
+            return Err(Problem::Deleted);
+        }
+        if let Some(answer) = self.not_modified(&version).filter(|_| self.hold.is_none()) {
+            return Ok(answer);
+        }
+        let ticket = self.hold.map(|_| builds.bases.ticket(&self.name));
+        let hold = self.hold.zip(ticket.transpose()?);
+        let memory = |size: u64| hold.map_or(0, |_| size * (BUILD_FACTOR + 1));
+        let built = open(store, builds, &self.name, &memory)?;
+        let (doc, decoded_bytes) = (built.doc.ok_or(Problem::Unknown)?, built.decoded_bytes);
+        // The deletion may have arrived during the wait for memory.
+        if self.deleted.hides(doc.version()) {
+            return Err(Problem::Deleted);
+        }
+        let digest = doc.version().digest();
+        let hold = hold.map(|it| (it, Arc::from(doc.encode_whole())));
+        let answer = if let Some(answer) = self.not_modified(doc.version()) {
+            answer
+        } else {
+            let (body, headers) = document_body::of(doc, self.format, decoded_bytes, charge)?;
+            let mut answer = json_body_response(body, Some(tag_of(digest)));
+            answer.headers_mut().extend(headers);
+            answer
+        };
+        if let Some(((time, ticket), bytes)) = hold {
+            let state = HeldState {
+                bytes,
+                decoded_bytes,
+            };
+            let base = (&self.name, digest, self.principal.as_ref());
+            builds.bases.hold(base, state, time, ticket)??;
+        }
+        Ok(answer)
+    }
+
+    /// Returns the response for a caller that has this version already.
+    fn not_modified(&self, version: &VersionVector) -> Option<Answer> {
+        let now = tag(version);
+        self.if_none_match.as_ref()?.name(Some(&now)).then(|| {
+            let mut answer = Response::new(Body::empty());
+            *answer.status_mut() = StatusCode::NOT_MODIFIED;
+            answer.headers_mut().insert(header::ETAG, now);
+            answer
+        })
+    }
 }
 
 async fn read(
@@ -263,6 +341,7 @@ async fn read(
             trees,
             deleted,
             max,
+            hold,
         }) = query.map_err(|bad| Problem::Bad(bad.body_text()))?;
         let format = Format {
             shape: Shape {
@@ -276,34 +355,23 @@ async fn read(
         let charge = state.api.charge(&caller, 0)?;
         caller.require(&state, &name, Right::Read).await?;
         require_plain(&state, &name)?;
-        let api = Arc::clone(&state.api);
-        let known = EntityTags::read(&headers, &header::IF_NONE_MATCH);
-        let document = name.clone();
-        let read = api.read(caller.principal().cloned(), move |store, builds| {
-            let version = store.version(&document)?.filter(|it| !it.is_empty());
-            let version = version.ok_or(Problem::Unknown)?;
-            if deleted.hides(&version) {
-                return Err(Problem::Deleted);
-            }
-            let now = tag(&version);
-            if known.is_some_and(|known| known.name(Some(&now))) {
-                let mut answer = Response::new(Body::empty());
-                *answer.status_mut() = StatusCode::NOT_MODIFIED;
-                answer.headers_mut().insert(header::ETAG, now);
-                return Ok(answer);
-            }
-            let built = open(store, builds, &document, &|_| 0)?;
-            let doc = built.doc.ok_or(Problem::Unknown)?;
-            // The deletion may have arrived during the wait for memory.
-            if deleted.hides(doc.version()) {
-                return Err(Problem::Deleted);
-            }
-            let tag = tag(doc.version());
-            let (body, headers) = document_body::of(doc, format, built.decoded_bytes, charge)?;
-            let mut answer = json_body_response(body, Some(tag));
-            answer.headers_mut().extend(headers);
-            Ok(answer)
-        });
+        let request = Read {
+            name: name.clone(),
+            principal: caller.principal().cloned(),
+            format,
+            deleted,
+            if_none_match: EntityTags::read(&headers, &header::IF_NONE_MATCH),
+            hold: hold.as_deref().map(hold_time).transpose()?,
+        };
+        if request.hold.is_some() {
+            let who = (remote.address, caller.principal());
+            state.api.count(who, 0, &state.links.limits)?;
+        }
+        let read = state
+            .api
+            .read(request.principal.clone(), move |store, builds| {
+                request.answer(store, builds, charge)
+            });
         match read.await {
             Err(Problem::Unknown) => {
                 let asked = state.handle.purge(name, None, Duration::ZERO).await;
@@ -351,6 +419,7 @@ async fn write(
             driftwood_net::text::decode(&body).map_err(|error| Problem::Bad(error.to_string()))?;
         let request = Arc::new(Write {
             name,
+            base: base::of_request(&body)?,
             principal: principal.cloned(),
             claims: caller.claims(),
             body: body.to_string(),
@@ -592,7 +661,11 @@ fn digest(digest: u64) -> String {
 }
 
 fn tag(version: &VersionVector) -> HeaderValue {
-    let tag = format!("\"{}\"", digest(version.digest()));
+    tag_of(version.digest())
+}
+
+fn tag_of(version_digest: u64) -> HeaderValue {
+    let tag = format!("\"{}\"", digest(version_digest));
     HeaderValue::from_str(&tag).expect("an ETag is a valid header value")
 }
 

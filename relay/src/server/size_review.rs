@@ -51,14 +51,18 @@ fn review(store: &dyn Store, builds: &Builds, name: &DocumentName) -> Result<u64
     Ok(builds.decoded_size(store, name)?)
 }
 
-/// Runs until the relay stops. It also frees the built documents that are no longer used.
+/// Runs until the relay stops. It also frees the built documents that are no longer used, and expired holds.
 pub(super) async fn run(handle: Handle, store: Arc<dyn Store>, builds: Arc<Builds>) {
     // For each document, the node's counter at its last review, and the end of its rest.
     let mut reviewed: BTreeMap<DocumentName, (u64, Instant)> = BTreeMap::new();
     loop {
         sleep(INTERVAL).await;
         let idle = Arc::clone(&builds);
-        let _ = spawn_blocking(move || idle.kept.drop_idle()).await;
+        let _ = spawn_blocking(move || {
+            idle.kept.drop_idle();
+            idle.bases.sweep();
+        })
+        .await;
         let Some(due) = handle
             .with_node(|node| node.documents_to_measure(LARGE_BYTES))
             .await

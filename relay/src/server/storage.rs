@@ -253,8 +253,12 @@ impl Opened {
         let set_aside = tokio::task::spawn_blocking(|| SetAside::open(place)).await;
         let set_aside = set_aside.map_err(|_panic| ServeError::Opening)?;
         let decoded_max = memory.limits.decoded_bytes;
+        let builds = Builds::new(memory.total, decoded_max, set_aside);
+        if let Self::Database(connections) = self {
+            builds.bases.use_database(&connections.store);
+        }
         Ok(Budgets {
-            builds: Arc::new(Builds::new(memory.total, decoded_max, set_aside)),
+            builds: Arc::new(builds),
             buffers,
             unstored_bytes: memory.unstored_bytes(),
         })
@@ -278,6 +282,7 @@ impl Opened {
             history.purge(ids).map_err(std::io::Error::other)?;
             catalog.purge(ids)?;
             purged.kept.forget(ids);
+            purged.bases.forget(ids);
             purged.set_aside.forget(ids);
             purged.first_downloads.forget();
             notebook.forget(ids);

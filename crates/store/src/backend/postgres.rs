@@ -3,6 +3,7 @@
 //! Each operation is one statement without session state, so it also works through a pooler in
 //! transaction mode. `postgres/schema.sql` has the tables and the functions that make writes atomic.
 
+mod bases;
 mod blocking;
 mod bus;
 mod catalog;
@@ -33,6 +34,7 @@ use tokio::time::{sleep, timeout};
 use tokio_postgres::Row;
 use tokio_postgres::types::{ToSql, Type};
 
+pub use self::bases::{HeldState, Hold, HoldKey, HoldLimit, HoldTicket, Receipt};
 pub use self::blocking::PostgresStore;
 pub use self::bus::{Bus, BusEvent};
 use self::connection::Endpoint;

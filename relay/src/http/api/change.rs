@@ -14,6 +14,9 @@ use crate::util::json;
 #[serde(deny_unknown_fields)]
 pub(super) struct Changes {
     changes: Vec<Change>,
+    /// [`super::base::of_request`] reads it.
+    #[serde(default, rename = "base")]
+    _base: serde::de::IgnoredAny,
 }
 
 /// The unit of a text's offsets and lengths.

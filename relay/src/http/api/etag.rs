@@ -5,6 +5,13 @@
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 
+/// Returns the version's digest in an entity tag of this relay. The quotes are optional, because a listing has none.
+pub(super) fn digest_of(tag: &str) -> Option<u64> {
+    let digits = tag.strip_prefix("W/").unwrap_or(tag).trim_matches('"');
+    let is_valid = digits.len() == 16 && digits.bytes().all(|it| it.is_ascii_hexdigit());
+    u64::from_str_radix(digits, 16).ok().filter(|_| is_valid)
+}
+
 /// The value of a conditional header: `*` or a list of entity tags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct EntityTags(Vec<String>);

@@ -8,8 +8,10 @@ use driftwood_store::StoreError;
 use driftwood_sync::{ErrorCode, ProtocolError, Reason};
 use serde_json::json;
 
+use super::base::BaseGone;
 use super::{Answer, change, json_response};
 use crate::builds::BuildError;
+use crate::builds::bases::HoldError;
 use crate::pipeline::pending::Refusal;
 
 #[derive(Debug, thiserror::Error)]
@@ -54,6 +56,10 @@ pub(super) enum Problem {
         "the current version does not satisfy If-Match or If-None-Match; read the document again"
     )]
     Changed,
+    #[error("{0}")]
+    BaseGone(#[from] BaseGone),
+    #[error("{0}")]
+    Hold(#[from] HoldError),
     #[error("the request body is longer than {0} bytes; split it into several requests")]
     Body(usize),
     #[error("the request body was cut off or timed out")]
@@ -130,24 +136,28 @@ impl Problem {
             Self::Bad(_) => StatusCode::BAD_REQUEST,
             Self::Unknown | Self::Deleted | Self::NoRoute => StatusCode::NOT_FOUND,
             Self::Method => StatusCode::METHOD_NOT_ALLOWED,
-            Self::Encrypted | Self::NotPlain => StatusCode::CONFLICT,
+            Self::Encrypted | Self::NotPlain | Self::BaseGone(_) => StatusCode::CONFLICT,
             Self::Gone | Self::CursorGone => StatusCode::GONE,
             Self::Changed => StatusCode::PRECONDITION_FAILED,
             Self::IncompleteBody => StatusCode::REQUEST_TIMEOUT,
             Self::Body(_) | Self::OverMax(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Type => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Refused(_) | Self::Rule(_) => StatusCode::UNPROCESSABLE_ENTITY,
-            Self::RateLimited(_) | Self::UserBuffers(_) => StatusCode::TOO_MANY_REQUESTS,
+            Self::RateLimited(_) | Self::UserBuffers(_) | Self::Hold(HoldError::User(_)) => {
+                StatusCode::TOO_MANY_REQUESTS
+            }
             Self::Busy
             | Self::BuildQueue
             | Self::Buffers(_)
+            | Self::Hold(HoldError::Total(_))
             | Self::Unconfirmed
             | Self::Authorizer
             | Self::NoCatalog(_)
             | Self::Store(StoreError::Unavailable(_)) => StatusCode::SERVICE_UNAVAILABLE,
-            Self::NotStored(_) | Self::TooLarge(_) | Self::MarksTooLarge(_) => {
-                StatusCode::INSUFFICIENT_STORAGE
-            }
+            Self::NotStored(_)
+            | Self::TooLarge(_)
+            | Self::MarksTooLarge(_)
+            | Self::Hold(HoldError::TooLarge(_)) => StatusCode::INSUFFICIENT_STORAGE,
             Self::Store(_) | Self::Damaged(_) => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
@@ -156,6 +166,9 @@ impl Problem {
         let mut body = json!({ "error": self.to_string() });
         if let Self::Refused(refused) = self {
             body["change"] = refused.number.into();
+        }
+        if let Self::BaseGone(_) = self {
+            body["code"] = "BASE_GONE".into();
         }
         if let Self::Rule(reason) = self {
             body["code"] = ErrorCode::RULE_REFUSED.as_str().into();

@@ -12,13 +12,14 @@ use super::problem::describe;
 use super::{Database, LONG, Result, SHORT, StoreError};
 
 /// The SQL migration for each schema revision, starting at revision 1. Never edit a migration that has been released.
-const MIGRATIONS: [&str; 6] = [
+const MIGRATIONS: [&str; 7] = [
     include_str!("schema.sql"),
     include_str!("revision2.sql"),
     include_str!("revision3.sql"),
     include_str!("revision4.sql"),
     include_str!("revision5.sql"),
     include_str!("revision6.sql"),
+    include_str!("revision7.sql"),
 ];
 
 /// The schema's compatibility version, stored in `meta.version`. A relay refuses to start on a higher version than its own.
