@@ -112,14 +112,16 @@ export async function appliesEachRequestOnce(t, first, second) {
     // An encoded version starts with its number of entries.
     return doc.version()[0];
   };
-  const before = await replicas();
+  // Each relay takes a replica ID for its first write against a base, and then reuses it.
+  const counts = new Set();
   for (let round = 0; round < 5; round++) {
     const read = await one.get("?hold=1m");
     await doc.text("body").insert(0, "u").saved("relay");
     assert.equal((await one.post(read.tag, assign(`${read.body}s`))).changed, true);
+    counts.add(await replicas());
   }
   assert.equal((await one.get()).body, "uuuuu<ab>sssss");
-  assert.equal(await replicas(), before);
+  assert.equal(counts.size, 1);
 
   for (const base of [null, 7, "", "*", '"abc"']) assert.match((await one.post(base, [])).error, /`base` must be/);
   for (const hold of ["", "10", "0s", "61m"]) assert.match((await one.get(`?hold=${hold}`)).error, /`hold` must be/);
