@@ -2,18 +2,20 @@
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
+import { resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build } from "rolldown";
 
 /** @param {string} file */
 const here = (file) => fileURLToPath(new URL(file, import.meta.url));
 
-/** @param {string} script */
-export async function servePage(script) {
-  const { output } = await build({ input: here(script), platform: "browser", write: false });
+/** @param {string} script @param {string} [dist] The build that the script imports as `driftwood-sync`. */
+export async function servePage(script, dist = here("../../../wasm/dist")) {
+  const alias = { "driftwood-sync": resolve(dist, "index.js") };
+  const { output } = await build({ input: here(script), platform: "browser", resolve: { alias }, write: false });
   const files = {
     "/page.js": ["text/javascript", output[0].code],
-    "/core.wasm": ["application/wasm", readFileSync(here("../../../wasm/dist/core.wasm"))],
+    "/core.wasm": ["application/wasm", readFileSync(resolve(dist, "core.wasm"))],
   };
   const server = createServer(({ url }, response) => {
     const [type, body] = files[url] ?? [

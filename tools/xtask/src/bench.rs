@@ -35,6 +35,8 @@ enum What {
     Relay(relay::Args),
     /// Compare the first sync of a workspace with Yjs, Hocuspocus and y-indexeddb, in headless Chromium
     Workspace,
+    /// List 50,000 issues and keep 500 of them on a new device, in headless Chromium
+    PartialSync,
     /// Compare boards of 500 to 50,000 shapes with Yjs and Loro, in Node
     Canvas,
     /// Mirror a folder of 10,000 notes and 500 pictures between two command-line clients; needs Linux
@@ -53,6 +55,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         What::Js(args) => js::run(workspace, args),
         What::Relay(args) => relay::run(workspace, args),
         What::Workspace => js::first_sync(workspace),
+        What::PartialSync => js::partial_sync(workspace),
         What::Canvas => js::canvas(workspace),
         What::Mirror => js::mirror(workspace),
         What::History => js::history(workspace),

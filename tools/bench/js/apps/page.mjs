@@ -24,20 +24,10 @@
  * @property {(name: string, server: string) => Promise<Shared & BoardCalls>} openRecords
  * @property {(name: string, server: string) => Promise<string | undefined>} [previewNote]
  */
+import { moduleBytes } from "../module-memory.mjs";
 
 /** A time that two browsers on one machine can compare. */
 const now = () => performance.timeOrigin + performance.now();
-
-/** @type {WebAssembly.Memory | undefined} */
-let memory;
-for (const method of ["instantiate", "instantiateStreaming"]) {
-  const instantiate = WebAssembly[method];
-  WebAssembly[method] = async (/** @type {unknown[]} */ ...args) => {
-    const result = await instantiate(...args);
-    memory = (result.instance ?? result).exports.memory ?? memory;
-    return result;
-  };
-}
 
 /** @param {Stack} stack @param {string} name @param {string} server @param {boolean} [hasPreview] */
 async function showNote({ openNote, previewNote }, name, server, hasPreview = false) {
@@ -147,5 +137,5 @@ export async function show(stack) {
   /** @type {typeof showNote} */
   const preview = (...args) => showNote(args[0], args[1], args[2], true);
   const apps = { note: showNote, preview, editor: showEditor, canvas: showCanvas, records: showRecords };
-  return { ...(await apps[app](stack, name, server)), now, moduleBytes: () => memory?.buffer.byteLength ?? 0 };
+  return { ...(await apps[app](stack, name, server)), now, moduleBytes };
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask bench apps`, `js`, `workspace`, `canvas`, `mirror`, `history` and `encryption`: build what they need and run `tools/bench/js` in Node and in Chromium.
+//! `cargo xtask bench apps`, `js`, `workspace`, `partial-sync`, `canvas`, `mirror`, `history` and `encryption`: build what they need and run `tools/bench/js` in Node and in Chromium.
 
 use super::results;
 use crate::workspace::Workspace;
@@ -77,6 +77,13 @@ pub(super) fn first_sync(workspace: &Workspace) -> Result<()> {
     measure(workspace, node)
 }
 
+/// Measures a new device that keeps a part of a workspace, with a release build of the relay.
+pub(super) fn partial_sync(workspace: &Workspace) -> Result<()> {
+    let mut node = prepare(workspace, "tools/bench/js/partial-sync.mjs")?;
+    build_relay(workspace, &mut node)?;
+    measure(workspace, node)
+}
+
 /// Measures the cost of end-to-end encryption, with a release build of the relay.
 pub(super) fn encryption(workspace: &Workspace) -> Result<()> {
     let mut node = prepare(workspace, "tools/bench/js/encryption.mjs")?;
@@ -116,6 +123,11 @@ pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
         &["tools/bench/js/run.mjs", "--quick"][..],
         &["tools/bench/js/apps.mjs", "--quick"],
         &["tools/bench/js/first-sync.mjs", "--notes=100", "--rounds=1"],
+        &[
+            "tools/bench/js/partial-sync.mjs",
+            "--issues=200",
+            "--rounds=1",
+        ],
         &[
             "tools/bench/js/mirror.mjs",
             "--notes=300",
