@@ -154,6 +154,11 @@ export function useSummaries<T>(workspace: Pick<Workspace<unknown, T>, "on" | "s
   return useWorkspaceValue(workspace, "change", () => workspace.summaries());
 }
 
+/** Whether this device has a copy of a workspace's document. A download or an eviction changes no summary, so {@link useSummaries} does not report it. */
+export function useStored(workspace: Pick<Workspace, "on" | "isStored">, name: string): boolean {
+  return useWorkspaceValue(workspace, "change", () => workspace.isStored(name));
+}
+
 /** A workspace's connection state, counts and download progress. */
 export function useWorkspaceStatus(workspace: Pick<Workspace, "on" | "status">): WorkspaceStatus {
   return useWorkspaceValue(workspace, "status", () => workspace.status);

@@ -2,6 +2,9 @@ import type { DriftwoodError } from "../error.js";
 import type { Refused } from "../refused.js";
 import type { Doc, DocSnapshot, OfflineOptions, OpenOptions, Status, Unsubscribe, Warning } from "../types.js";
 
+/** Selects documents by their summaries. It is not called for a document without one. */
+type Selector<T> = (summary: NoInfer<Exclude<T, undefined>>, name: string) => unknown;
+
 /** The options of `workspace()`. `S` is the content of a document, and `T` is its summary. */
 export interface WorkspaceOptions<S = DocSnapshot, T = never> extends Pick<
   OpenOptions,
@@ -22,7 +25,7 @@ export interface WorkspaceOptions<S = DocSnapshot, T = never> extends Pick<
    * A function lists a summary of every document, and downloads those for which it returns true. Others download on use. `summarize` then
    * gets only the roots that the relay's rules file names in `summary`. Without those, the call rejects with `FIELDS_UNAVAILABLE`.
    */
-  readonly keep?: "all" | "opened" | ((summary: NoInfer<T>, name: string) => unknown);
+  readonly keep?: "all" | "opened" | Selector<T>;
   /**
    * The limit on the copies that `keep` does not select. The least recently used are evicted, unless they are open or have anything that
    * the relay lacks. The default is 50 MB with a `keep` function, and `Infinity` with `"opened"`.
@@ -32,7 +35,7 @@ export interface WorkspaceOptions<S = DocSnapshot, T = never> extends Pick<
    * Also downloads the attachments of the documents on this device, or of those that a function selects, for offline use. `synced()` waits for those that the relay has.
    * In a browser it needs `import "driftwood-sync/attachments"`.
    */
-  readonly keepAttachments?: boolean | ((summary: NoInfer<T>, name: string) => unknown);
+  readonly keepAttachments?: boolean | Selector<T>;
   /** Derives a small JSON value, such as a title, from a document's content. It must be synchronous. Results are stored. */
   readonly summarize?: (content: Partial<S>, name: string) => T;
   /** Stored summaries are recomputed when this value or the source text of `summarize` changes. */
