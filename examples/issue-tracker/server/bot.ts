@@ -1,4 +1,4 @@
-/** A bot is an ordinary client with its own token. */
+/** A bot is an ordinary client with its own token. It reads descriptions, so it has no `keep` function and downloads every issue. */
 import { workspace } from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
 import { PREFIX, workspaceOptions } from "../shared/issue.ts";

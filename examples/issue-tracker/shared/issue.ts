@@ -10,7 +10,7 @@ export const LABELS = ["bug", "design", "docs", "urgent"] as const;
 const SCHEMA_VERSION = 2;
 
 export const Issue = z.object({
-  /** The fields that the board shows. */
+  /** The fields that the board shows. `summary` in rules.toml names this root. */
   meta: z.object({
     /** Stored as a text. It has no length limits, because typing passes through an empty title and a merge can exceed any maximum. */
     title: z.string().optional(),
@@ -42,6 +42,9 @@ function summarize({ meta }: Partial<Issue>): Summary | undefined {
     labels: meta.labels ?? [],
   };
 }
+
+/** The issues that a user's device downloads in advance. Any other issue has a row, and downloads when it is used. */
+export const keep = ({ state }: Summary): boolean => state !== "Done";
 
 /** `summaryVersion` keeps the preview from showing the summaries of an older schema. */
 export const workspaceOptions = {

@@ -1,7 +1,8 @@
 /** The board: a live query over the summaries, which needs no open document. */
 import { eq, inArray, useLiveQuery } from "@tanstack/react-db";
-import { useWorkspaceStatus } from "driftwood-sync/react";
+import { useStored, useWorkspaceStatus } from "driftwood-sync/react";
 import { type ReactNode, useState } from "react";
+import { PREFIX } from "../shared/issue.ts";
 import { BulkEdit } from "./bulk-edit.tsx";
 import { Columns, NO_FILTER, Toolbar } from "./layout.tsx";
 import { user } from "./session.ts";
@@ -28,10 +29,20 @@ export function Board({ openId, onOpen }: { openId?: string; onOpen: (id: string
     <div className="board">
       <Toolbar filter={filter} onFilter={setFilter} onCreate={createIssue} />
       {user.isMember && <BulkEdit ids={rows.map(({ id }) => id)} />}
-      {rows.length === 0 ? <Empty /> : <Columns rows={rows} openId={openId} onOpen={onOpen} />}
+      {rows.length === 0 ? (
+        <Empty />
+      ) : (
+        <Columns rows={rows} openId={openId} onOpen={onOpen} note={(id) => <OnlineOnly id={id} />} />
+      )}
       {user.isMember && <Trash />}
     </div>
   );
+}
+
+function OnlineOnly({ id }: { id: string }): ReactNode {
+  const isStored = useStored(documents, PREFIX + id);
+  // The collection shows a new issue a moment before the workspace has it.
+  return !isStored && documents.has(PREFIX + id) && <span className="online-only">Online only</span>;
 }
 
 /** An empty board may still be loading, so the workspace's status chooses the message. */

@@ -1,4 +1,4 @@
-/** Shows the stored summaries as a read-only board, while the WebAssembly module loads and the workspace opens. */
+/** Shows the stored summaries as a read-only board, while the WebAssembly module loads and the workspace opens. It has only the issues on this device. */
 import { previewWorkspace } from "driftwood-sync/preview";
 import type { ReactNode } from "react";
 import { createRoot } from "react-dom/client";

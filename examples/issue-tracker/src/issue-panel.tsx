@@ -1,7 +1,7 @@
 /** One issue. Its fields come from the collection, and its texts and history from the open document. */
 import { eq, useLiveQuery } from "@tanstack/react-db";
 import type { Doc } from "driftwood-sync";
-import { useDoc, useSnapshot, useStatus } from "driftwood-sync/react";
+import { useDoc, useSnapshot, useStatus, useStored } from "driftwood-sync/react";
 import { schemaStatus } from "driftwood-sync/schema";
 import { type ReactNode, useEffect } from "react";
 import { type Issue, LABELS, type Person, PREFIX, type State, STATES } from "../shared/issue.ts";
@@ -59,13 +59,27 @@ function OpenIssue({ row }: { row: Row }): ReactNode {
 }
 
 function Details({ doc, row }: { doc: Doc<Issue, Person>; row: Row }): ReactNode {
-  const { access } = useStatus(doc);
+  const { access, loaded, state } = useStatus(doc);
+  // An issue that was created offline is stored, although it has never been downloaded.
+  const isStored = useStored(documents, doc.name);
   useEffect(() => doc.on("error", showSyncError), [doc]);
   // Any change can come from a newer release, so each one renders this component again.
   useSnapshot(doc);
   const { outdated } = schemaStatus(doc);
   const isEditable = !outdated && access !== "read" && access !== "none";
 
+  // Until its download, the document is empty. An edit would be merged into a text that the user has not seen.
+  if (!loaded && !isStored) {
+    return (
+      <>
+        <strong>{row.title}</strong>
+        <Fields row={row} isEditable={false} />
+        <p className="hint" role="status">
+          {state === "online" ? "Downloading…" : "This issue is not on this device. Go online to read or edit it."}
+        </p>
+      </>
+    );
+  }
   return (
     <>
       <Title doc={doc} isEditable={isEditable} />

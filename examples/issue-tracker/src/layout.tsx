@@ -110,10 +110,12 @@ export function Columns({
   rows,
   openId,
   onOpen,
+  note,
 }: {
   rows: Row[];
   openId?: string;
   onOpen?: (id: string) => void;
+  note?: (id: string) => ReactNode;
 }): ReactNode {
   return (
     <div className="columns">
@@ -137,6 +139,7 @@ export function Columns({
                     {name}
                   </span>
                 ))}
+                {note?.(row.id)}
                 {row.assignee && <small>{nameOf(row.assignee)}</small>}
               </button>
             ))}

@@ -1,9 +1,9 @@
-/** The issues on this device: a Driftwood workspace, and a TanStack DB collection of its summaries. */
+/** The issues: a Driftwood workspace, and a TanStack DB collection of its summaries. */
 import { createCollection } from "@tanstack/react-db";
 import { randomId, workspace } from "driftwood-sync";
 import "driftwood-sync/schema";
 import { workspaceCollectionOptions } from "driftwood-sync/tanstack";
-import { PREFIX, workspaceOptions } from "../shared/issue.ts";
+import { keep, PREFIX, workspaceOptions } from "../shared/issue.ts";
 import { showError, showSyncError } from "./errors.tsx";
 import { showFailure } from "./first-render.tsx";
 import type { Row } from "./layout.tsx";
@@ -14,6 +14,7 @@ export const documents = await workspace(PREFIX, {
   // The board shows the progress of the first download.
   waitForDownload: false,
   ...workspaceOptions,
+  keep,
   relay: import.meta.env.RELAY_URL,
   namespace: user.id,
   token: getToken,

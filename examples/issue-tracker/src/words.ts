@@ -26,6 +26,8 @@ const WORDS: Record<string, string> = {
 };
 
 export function explain(error: unknown): string {
-  const code = (error as { code?: string } | undefined)?.code ?? "";
+  const { code = "", cause } = (error ?? {}) as { code?: string; cause?: { code?: string } };
+  if (code === "UPDATE_FAILED" && cause?.code === "OFFLINE")
+    return "Issues that are not on this device were not changed. Apply the edit again when you are online.";
   return WORDS[code] ?? "Something went wrong. Try again, or reload the page.";
 }
