@@ -1,8 +1,10 @@
 // Scenarios of the change feed and of webhooks, for every kind of store.
 import assert from "node:assert/strict";
 import { randomBytes, randomUUID } from "node:crypto";
+import { on, once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
+import { WebSocket } from "ws";
 import { open } from "../../wasm/dist/index.node.js";
 import { FULL_SCALE, scratch, service, signingKey, until } from "./support.mjs";
 import { closeLosingEdits } from "./teardown.mjs";
@@ -12,6 +14,11 @@ import { closeLosingEdits } from "./teardown.mjs";
 /** @typedef {(flags: string[]) => Promise<Relay>} Start Starts another relay on the same store. */
 
 const KILLS = FULL_SCALE ? 100 : 3;
+
+const [HELLO, SUBSCRIBE, LISTING] = [1, 0x19, 0x1b];
+const PROTOCOL_VERSION = 9;
+const [COMPLETE, NEED_SYMBOLS] = [1, 2];
+const CURSOR_BYTES = 20;
 
 export const key = signingKey();
 const summary = (/** @type {string} */ root) => `[[documents]]\nnames = "issues/*"\nsummary = ["${root}"]`;
@@ -139,4 +146,42 @@ export async function deliversWebhooksAfterAKill(t, start) {
   await start(webhook);
   const has = (/** @type {object} */ entry) => heard.some((it) => isDeepStrictEqual(it, entry));
   await until("the last changes are delivered", () => has({ name: "late" }) && has({ name: "purged", purged: true }));
+}
+
+/**
+ * Lists all documents. With a cursor, it sends a sketch that cannot be solved. The package would hide what the relay answers.
+ * @param {Relay} relay @param {Buffer} [cursor]
+ */
+async function list(relay, cursor) {
+  const socket = new WebSocket(new URL("/sync", relay.url));
+  const messages = on(socket, "message");
+  await once(socket, "open");
+  const sketch = cursor ? [1, ...randomBytes(12), cursor.length, ...cursor] : [0, 0];
+  const subscribe = () => socket.send(Buffer.from([SUBSCRIBE, 1, 0, ...randomBytes(8), ...sketch]));
+  socket.send(Buffer.from([HELLO, PROTOCOL_VERSION, PROTOCOL_VERSION, 0, ...randomBytes(8), 0, 0]));
+  subscribe();
+  for await (const [message] of messages) {
+    const [tag, , status, , count] = message;
+    if (tag !== LISTING) continue;
+    if (status === COMPLETE || status === NEED_SYMBOLS) {
+      socket.terminate();
+      return { status, count, cursor: message.subarray(-CURSOR_BYTES - 1, -1) };
+    }
+    subscribe();
+  }
+}
+
+/** @param {Start} start */
+export async function keepsTheCursorOfAListing(start) {
+  const first = await start([]);
+  for (const name of ["a", "b", "c"]) await first.write(name, 1);
+  const cursor = await until("a cursor covers all changes", async () => {
+    const listed = await list(first);
+    const again = await list(first, listed.cursor);
+    return again.status === COMPLETE && again.count === 0 && listed.cursor;
+  });
+  await first.write("b", 2);
+  await first.stop();
+  const { status, count } = await list(await start([]), cursor);
+  assert.deepEqual([status, count], [COMPLETE, 1]);
 }

@@ -6,6 +6,7 @@ import { describe, it } from "node:test";
 import {
   deliversWebhooksAfterAKill,
   flags,
+  keepsTheCursorOfAListing,
   key,
   missesNoChangeAcrossKills,
   obeysRightsErasuresAndPurges,
@@ -53,6 +54,8 @@ await describe("changes", { concurrency: 3 }, () => {
     const { changes } = await backend.read(await start(flags()));
     assert.deepEqual(changes, [{ name: "issues/2", version: null, state: "purged" }]);
   });
+
+  void it("the cursor of a listing survives a kill", (t) => keepsTheCursorOfAListing(folder(t).start));
 
   void it("a cursor is gone in a copied or restored folder", async (t) => {
     const [original, copy, restored, file] = [folder(t), folder(t), folder(t), scratch()];

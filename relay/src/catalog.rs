@@ -8,6 +8,7 @@ mod cursor;
 mod database;
 pub(crate) mod feed;
 mod fields;
+pub(crate) mod listings;
 pub(crate) mod local;
 pub(crate) mod slots;
 mod table;

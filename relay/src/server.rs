@@ -472,6 +472,7 @@ fn report_source(handle: Handle) -> ReportSource {
 /// Keeps the catalog up to date, and starts its readers.
 fn follow_catalog(tasks: &mut JoinSet<()>, http: &HttpState, webhook: Option<Webhook>) {
     let catalog = || Arc::clone(&http.catalog);
+    tasks.spawn(catalog().serve_cursors(http.handle.clone(), http.catalog.subscribe()));
     tasks.spawn(catalog().follow_changes());
     for _ in 0..ANSWERING_TASKS {
         tasks.spawn(catalog().answer_questions(http.handle.clone()));

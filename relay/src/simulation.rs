@@ -169,7 +169,7 @@ impl Relay {
         let (stored, notebook) = (Arc::clone(&store), Arc::clone(&files.notebook));
         let parts = Parts::open(stored, Arc::clone(&builds), notebook, Arc::clone(&history));
         let source = (Arc::clone(&store), Arc::clone(&builds));
-        let catalog = catalog::open((&node, options, &handle), source, files)?;
+        let catalog = catalog::open((&mut node, options, &handle), source, files)?;
         let (due, retention) = (Arc::clone(&handle.due), setup::retention(options)?);
         let sweeper = Sweeper::new(
             parts,
@@ -310,7 +310,7 @@ impl Relay {
     /// Returns whether a store thread or the catalog has tasks, or the event loop has results of one to handle.
     pub fn has_storage_work(&mut self) -> bool {
         !(self.done.is_empty() && self.threads.runnable().is_empty())
-            || self.catalog.queue.has_questions()
+            || self.catalog.queue.has_work_for_listings()
     }
 
     /// Runs one store thread, or lets the event loop handle their results. `choice` is a random number.
@@ -320,8 +320,8 @@ impl Relay {
     pub fn do_storage_work(&mut self, choice: usize) -> Result<(), StoreError> {
         let runnable = self.threads.runnable();
         let choices = runnable.len() + usize::from(!self.done.is_empty());
-        if self.catalog.queue.has_questions() && choice % (choices + 1) == choices {
-            self.answer_questions();
+        if self.catalog.queue.has_work_for_listings() && choice % (choices + 1) == choices {
+            self.serve_listings();
             return Ok(());
         }
         if let Some(&thread) = runnable.get(choice % choices.max(1)) {

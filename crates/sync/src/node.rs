@@ -940,6 +940,27 @@ impl Node {
         self.finish_call()
     }
 
+    /// Sets the highest number that a relay's I/O layer has given to a change, and the secret key for the cursors of listings. A cursor
+    /// is valid wherever the key is the same. The I/O layer must then answer [`Event::FindChanged`].
+    pub fn set_change_head(&mut self, key: [u64; 2], head: u64) {
+        self.cx.change_head = Some((key, head));
+    }
+
+    /// Answers [`Event::FindChanged`] with the documents whose digest has a higher number than the cursor, or none yet. A wrong answer
+    /// costs only traffic.
+    pub fn changed_found(
+        &mut self,
+        now: Time,
+        link: LinkId,
+        ticket: u64,
+        documents: Vec<DocumentName>,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        self.listings.queue_changed(link, ticket, documents);
+        self.listings.resume(&mut self.cx, &self.purges, link);
+        self.finish_call()
+    }
+
     /// Answers [`Event::ReadFields`] with each document's fields as a JSON object, in the requested order.
     pub fn fields_read(
         &mut self,

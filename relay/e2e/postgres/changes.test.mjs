@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import {
   deliversWebhooksAfterAKill,
   flags,
+  keepsTheCursorOfAListing,
   key,
   missesNoChangeAcrossKills,
   obeysRightsErasuresAndPurges,
@@ -33,6 +34,9 @@ await suite("changes", 4, (test) => {
     await deliversWebhooksAfterAKill(t, start);
     await until("the name leaves the catalog", async () => (await database.rows("catalog", "purged")) === 0);
   });
+
+  test("the cursor of a listing works on another relay", async (t, server) =>
+    keepsTheCursorOfAListing((await cluster(t, server)).start));
 
   test("a cursor works on every relay, until the database is restored", async (t, server) => {
     const database = await server.createDatabase();

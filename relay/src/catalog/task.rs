@@ -1,4 +1,4 @@
-//! The background tasks that keep the rows up to date, and that answer the event loop's questions about fields.
+//! The background tasks that keep the rows up to date, and that answer the event loop's questions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use super::{Catalog, Failed, PAGE_ROWS, Result};
-use crate::pipeline::handle::Handle;
+use super::{Catalog, Failed, PAGE_ROWS, Result, listings};
+use crate::pipeline::handle::{Handle, Request};
 use crate::rules::Rules;
 
 /// How long changes are collected before a step, and the least pause after it. A busy document is built twice a second.
@@ -32,8 +32,11 @@ pub(crate) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The number of tasks that answer questions. With two, the build of a large document does not stop every listing.
 pub(crate) const ANSWERING_TASKS: u32 = 2;
 
-/// One for each of those, one for the steps, and one for the webhook.
-pub(super) const CALLS_MAX: u32 = ANSWERING_TASKS + 2;
+/// One for each of those, and one each for the steps, the searches and the webhook.
+pub(super) const CALLS_MAX: u32 = ANSWERING_TASKS + 3;
+
+/// The catalog's key and head.
+type News = watch::Receiver<([u8; 32], u64)>;
 
 /// The state of the pass that checks every row, at start-up and after a change of the rules or the epoch.
 #[derive(Clone, Default)]
@@ -91,7 +94,7 @@ impl Catalog {
     }
 
     /// Returns a receiver that is notified when there may be new rows.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<([u8; 32], u64)> {
+    pub(crate) fn subscribe(&self) -> News {
         self.news.subscribe()
     }
 
@@ -141,6 +144,26 @@ impl Catalog {
         }
     }
 
+    /// Keeps the node's head up to date, and runs the searches for its listings' cursors. Never returns.
+    pub(crate) async fn serve_cursors(self: Arc<Self>, handle: Handle, mut news: News) {
+        loop {
+            tokio::select! {
+                Ok(()) = news.changed() => {
+                    let head = *news.borrow();
+                    handle.with_node(move |node| listings::set_head(node, head)).await;
+                }
+                () = self.queue.on_search.notified() => {
+                    while let Some(search) = self.queue.take_search() {
+                        let (link, ticket) = (search.link, search.ticket);
+                        // After a failure, the listing's checksum makes the client send a longer sketch.
+                        let names = self.blocking(move |it| it.find_changed(&search)).await;
+                        handle.send(Request::Changed(link, ticket, names.unwrap_or_default())).await;
+                    }
+                }
+            }
+        }
+    }
+
     /// Answers the event loop's questions. Never returns.
     pub(crate) async fn answer_questions(self: Arc<Self>, handle: Handle) {
         loop {
@@ -154,7 +177,7 @@ impl Catalog {
             }
             let asked = Arc::clone(&questions);
             match self.blocking(move |it| it.answer(&asked)).await {
-                Ok(answers) => handle.send_fields(answers).await,
+                Ok(answers) => handle.send(Request::Fields(answers)).await,
                 Err(error) => {
                     tracing::debug!(%error, "cannot read fields; retrying");
                     sleep(RETRY_PAUSE).await;

@@ -1,4 +1,4 @@
-//! The work that the event loop collects for the catalog: changed documents, and the listings that wait for fields.
+//! The work that the event loop collects for the catalog: changed documents, and the listings that wait for it.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,11 +11,22 @@ use crate::rules::Rules;
 /// Questions are answered together until they name this many documents.
 const BATCH_DOCUMENTS: usize = 512;
 
+/// Bounds the waiting searches. A subscription is charged for its search only until it is replaced.
+const SEARCHED_DOCUMENTS_MAX: usize = 200_000;
+
 /// The content of an [`Event::ReadFields`](driftwood_sync::Event::ReadFields).
 #[derive(Clone)]
 pub(crate) struct FieldsQuestion {
     pub(crate) link: LinkId,
     pub(crate) ticket: u64,
+    pub(crate) documents: Vec<(DocumentName, u64)>,
+}
+
+/// The content of an [`Event::FindChanged`](driftwood_sync::Event::FindChanged).
+pub(crate) struct Search {
+    pub(crate) link: LinkId,
+    pub(crate) ticket: u64,
+    pub(crate) after: u64,
     pub(crate) documents: Vec<(DocumentName, u64)>,
 }
 
@@ -31,6 +42,8 @@ pub(crate) struct CatalogQueue {
     rules: Mutex<Arc<Rules>>,
     changed: Mutex<BTreeSet<DocumentName>>,
     questions: Mutex<VecDeque<FieldsQuestion>>,
+    searches: Mutex<VecDeque<Search>>,
+    pub(crate) on_search: Notify,
     pub(crate) on_change: Notify,
     pub(crate) on_question: Notify,
 }
@@ -84,7 +97,27 @@ impl CatalogQueue {
         taken
     }
 
+    /// Queues a search, unless too many are waiting.
+    pub(crate) fn search(&self, search: Search) -> bool {
+        let mut searches = lock(&self.searches);
+        let waiting = searches.iter().map(|it| it.documents.len() + 1);
+        let has_room = waiting.sum::<usize>() < SEARCHED_DOCUMENTS_MAX;
+        searches.extend(has_room.then_some(search));
+        self.on_search.notify_one();
+        has_room
+    }
+
+    #[cfg(feature = "simulation")]
+    pub(crate) fn has_work_for_listings(&self) -> bool {
+        self.has_questions() || !lock(&self.searches).is_empty()
+    }
+
+    pub(crate) fn take_search(&self) -> Option<Search> {
+        lock(&self.searches).pop_front()
+    }
+
     pub(crate) fn forget_link(&self, link: LinkId) {
+        lock(&self.searches).retain(|it| it.link != link);
         lock(&self.questions).retain(|it| it.link != link);
     }
 }

@@ -3,8 +3,8 @@
 
 mod access;
 mod copies;
-mod fields;
 mod judge;
+mod listings;
 mod shared;
 mod sizes;
 #[cfg(feature = "simulation")]
@@ -31,7 +31,7 @@ use self::judge::Judge;
 pub(crate) use self::shared::Shared;
 use self::shared::Waiting;
 use self::sizes::SizeQueries;
-use super::catalog_queue::{CatalogQueue, FieldsQuestion};
+use super::catalog_queue::{CatalogQueue, FieldsQuestion, Search};
 use super::committer::{Committer, Done, Extra, Task, Trial};
 use super::due::Due;
 use super::edits::Edits;
@@ -296,6 +296,7 @@ impl EventLoop {
             (_, Request::Report { answer }) => drop(answer.send(self.report())),
             (_, Request::Rules(rules)) => self.set_rules(rules),
             (_, Request::Fields(answers)) => self.on_fields(answers),
+            (_, Request::Changed(link, ticket, names)) => self.on_changed(link, ticket, names),
             (_, Request::WithNode(call)) | (None, Request::WithDocument { call, .. }) => {
                 call(&mut self.node);
             }
@@ -508,6 +509,17 @@ impl EventLoop {
             } => self.catalog.ask(FieldsQuestion {
                 link,
                 ticket,
+                documents,
+            }),
+            NodeEvent::FindChanged {
+                link,
+                ticket,
+                after,
+                documents,
+            } => self.search(Search {
+                link,
+                ticket,
+                after,
                 documents,
             }),
             NodeEvent::CheckAnchors { document, delta } => self.check_anchors(document, delta),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_crdt::{Dot, VersionVector};
-use driftwood_sync::{DocumentName, Node};
+use driftwood_sync::{DocumentName, LinkId, Node};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -49,6 +49,8 @@ pub(crate) enum Request {
     Rules(Arc<Rules>),
     /// The catalog has read the fields that listings wait for.
     Fields(Vec<FieldsAnswer>),
+    /// The catalog has finished the search with this link and ticket.
+    Changed(LinkId, u64, Vec<DocumentName>),
     Report {
         answer: oneshot::Sender<Report>,
     },
@@ -150,8 +152,9 @@ impl Handle {
         let _ = self.sender.send(Request::Rules(rules)).await;
     }
 
-    pub(crate) async fn send_fields(&self, answers: Vec<FieldsAnswer>) {
-        let _ = self.sender.send(Request::Fields(answers)).await;
+    /// Sends a request that has no answer.
+    pub(crate) async fn send(&self, request: Request) {
+        let _ = self.sender.send(request).await;
     }
 
     /// Reports that a document was compacted.

@@ -19,7 +19,7 @@ use crate::builds::set_aside::{self, SetAside};
 use crate::builds::{Builds, sealed_log};
 use crate::catalog::local::LocalTable;
 use crate::catalog::slots::{Medium, MemoryFile};
-use crate::catalog::{Catalog, DatabaseTable, Table};
+use crate::catalog::{Catalog, DatabaseTable, Table, listings};
 use crate::expiry::Parts;
 use crate::expiry::notes::Notebook;
 use crate::history::History;
@@ -212,16 +212,21 @@ impl Opened {
                     })?)
                 }
             };
-            // The webhook's cursor must exist before the first purge.
-            match table.header() {
-                Ok(_) if has_webhook => drop(table.hold_webhook(0, Duration::ZERO, 0)?),
+            let header = match table.header() {
                 Err(error) if has_webhook => return Err(error),
-                _ => {}
+                header => header.ok(),
+            };
+            // The webhook's cursor must exist before the first purge.
+            if has_webhook {
+                table.hold_webhook(0, Duration::ZERO, 0)?;
             }
-            Ok::<_, StoreError>(table)
+            Ok::<_, StoreError>((table, header))
         };
         let opened = tokio::task::spawn_blocking(open).await;
-        let table = opened.map_err(|_panic| ServeError::Opening)??;
+        let (table, header) = opened.map_err(|_panic| ServeError::Opening)??;
+        if let Some(header) = header {
+            listings::set_head(node, (header.key, header.head));
+        }
         let source = (self.store(), Arc::clone(&budgets.builds));
         let (encrypted, queue) = (setup::encrypted_names(options)?, &handle.catalog);
         Ok(Catalog::new(table, source, encrypted, Arc::clone(queue)))

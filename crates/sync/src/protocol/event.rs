@@ -177,6 +177,18 @@ pub enum Event {
         /// The documents, each with the digest of the oldest version whose fields will do.
         documents: Vec<(DocumentName, u64)>,
     },
+    /// A client catches up on a listing from a cursor. Answer with [`Node::changed_found`](crate::Node::changed_found). Only a relay with
+    /// [change numbers](crate::Node::set_change_head) asks.
+    FindChanged {
+        /// The link to the client.
+        link: LinkId,
+        /// Identifies the request.
+        ticket: u64,
+        /// The cursor's change number.
+        after: u64,
+        /// The documents of the listing, each with its digest.
+        documents: Vec<(DocumentName, u64)>,
+    },
     /// A message that the I/O layer must pass to the other relays that share this relay's store.
     Broadcast(Broadcast),
     /// Deltas that this relay accepted are durable in the shared store.

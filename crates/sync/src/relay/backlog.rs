@@ -13,7 +13,7 @@ use crate::protocol::event::Event;
 use crate::protocol::workspace::{
     ListingStatus, PAGE_DOCUMENTS_MAX, Rows, Summary, WorkspaceMessage,
 };
-use crate::relay::listing_access::{PrefixAccess, position_of, summary};
+use crate::relay::listing_access::{PrefixAccess, summary};
 use crate::relay::listing_cursor;
 use crate::relay::purge::Purges;
 use crate::relay::recent_deltas::RecentDeltas;
@@ -40,7 +40,6 @@ struct Entry {
     summary: Summary,
     /// See [`Backlog::names`].
     before: Option<u64>,
-    position: u64,
 }
 
 impl Entry {
@@ -84,8 +83,8 @@ pub(super) struct Backlog {
     pub(super) stale: Option<Vec<u64>>,
     /// The unsent entries. One that changed during the subscription has the digest that the client was told before.
     pub(super) names: BTreeMap<DocumentName, Option<u64>>,
-    /// The latest feed position among the entries that the client has or was sent.
-    pub(super) position: u64,
+    /// The ticket and the length of the [`Event::FindChanged`] that the first page waits for.
+    pub(super) search: Option<(u64, usize)>,
     /// The hash key for the checksum that the client must get once it has all entries, if a cursor has selected them.
     pub(super) checksum_key: Option<u64>,
     pub(super) fetches: VecDeque<Vec<DocumentName>>,
@@ -110,11 +109,14 @@ impl Backlog {
 
     /// The number of unsent entries.
     pub(super) fn len(&self) -> usize {
-        self.names.len() + self.reading().map_or(0, |it| it.entries.len())
+        let searched = self.search.map_or(0, |it| it.1);
+        self.names.len() + searched + self.reading().map_or(0, |it| it.entries.len())
     }
 
     pub(super) fn has_page(&self) -> bool {
-        self.reading().is_none() && (self.stale.is_some() || !self.names.is_empty())
+        self.search.is_none()
+            && self.reading().is_none()
+            && (self.stale.is_some() || !self.names.is_empty())
     }
 
     /// Returns whether rows are unsent. If so, the next complete listing has all of them.
@@ -184,7 +186,6 @@ impl Backlog {
                     Summary::Missing if purges.is_purged(&name) => Summary::Purged,
                     summary => summary,
                 },
-                position: position_of(cx, &name),
                 name,
                 before,
             });
@@ -227,13 +228,12 @@ impl Backlog {
                 bytes += text.as_deref().map_or(0, str::len);
                 fields.push(text.unwrap_or_default());
             }
-            self.position = self.position.max(entry.position);
             bytes += entry.name.as_str().len();
             entries.push((entry.name, entry.summary));
         }
         let (status, cursor, checksum) = if page.is_last {
             self.checksum_key = None;
-            let cursor = listing_cursor::encode(cx, self.position);
+            let cursor = listing_cursor::encode(cx);
             (ListingStatus::Complete, cursor, page.checksum)
         } else {
             (ListingStatus::Partial, Vec::new(), None)

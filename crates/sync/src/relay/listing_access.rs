@@ -117,12 +117,6 @@ pub(super) fn names_in(cx: &Context, workspace: &str, scopes: &[Scope]) -> BTree
     names
 }
 
-/// The position of a document's last change in the feed, or 0.
-pub(super) fn position_of(cx: &Context, name: &DocumentName) -> u64 {
-    let listed = cx.documents.by_name(name).and_then(|it| it.listed);
-    listed.map_or(0, |it| it.number)
-}
-
 pub(super) fn summary(cx: &Context, name: &DocumentName, right: Right) -> Summary {
     let mut summary = match &cx.shared {
         Some(store) => store.catalog.get(name),

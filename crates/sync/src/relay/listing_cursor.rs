@@ -1,34 +1,39 @@
-//! The cursor of a workspace's listing: a position in this process's change feed.
+//! The cursor of a workspace's listing: the [head](crate::Node::set_change_head) of the relay's change numbers.
 //!
-//! The position is encrypted, because it counts the changes of documents that the client may not read. The first half of a cursor
-//! is a keyed hash of the position, which authenticates it and selects the mask for the second half.
+//! The head rises with documents that the client may not read, so it is salted with the time and encrypted. A cursor starts with a
+//! keyed hash of the salt and the head, which authenticates them and selects their mask.
 
 use crate::base::hash::siphash;
 use crate::state::context::Context;
 
-fn hash(cx: &Context, value: u64, purpose: u8) -> u64 {
-    let mut context = [purpose; 17];
-    context[1..9].copy_from_slice(&cx.config.node.0.to_le_bytes());
-    context[9..].copy_from_slice(&cx.store_epoch.unwrap_or(0).to_le_bytes());
-    siphash(cx.config.secret().0, value, &context)
-}
+/// The head, and four bytes of salt.
+type Content = [u8; 12];
 
-/// A relay on a shared store has no feed, and its cursors are empty.
-pub(super) fn encode(cx: &Context, position: u64) -> Vec<u8> {
-    if cx.is_shared() {
-        return Vec::new();
+fn toggle_mask(key: [u64; 2], tag: u64, content: &mut Content) {
+    let mask = [[0], [1]].map(|half| siphash(key, tag, &half).to_le_bytes());
+    for (byte, mask) in content.iter_mut().zip(mask.as_flattened()) {
+        *byte ^= mask;
     }
-    let tag = hash(cx, position, 0);
-    let masked = position ^ hash(cx, tag, 1);
-    [tag.to_le_bytes(), masked.to_le_bytes()].concat()
 }
 
-/// Returns `None` unless this process has made the cursor in its current epoch.
-pub(super) fn decode(cx: &Context, cursor: &[u8]) -> Option<u64> {
-    let ([tag, masked], []) = cursor.as_chunks::<8>() else {
-        return None;
+/// The cursor is empty until the relay has a head.
+pub(super) fn encode(cx: &Context) -> Vec<u8> {
+    let Some((key, head)) = cx.change_head else {
+        return Vec::new();
     };
-    let tag = u64::from_le_bytes(*tag);
-    let position = u64::from_le_bytes(*masked) ^ hash(cx, tag, 1);
-    (hash(cx, position, 0) == tag).then_some(position)
+    let mut content = Content::default();
+    content[..8].copy_from_slice(&head.to_le_bytes());
+    content[8..].copy_from_slice(&(cx.now.as_millis() as u32).to_le_bytes());
+    let tag = siphash(key, 0, &content);
+    toggle_mask(key, tag, &mut content);
+    [&tag.to_le_bytes()[..], &content].concat()
+}
+
+/// Returns `None` unless the cursor was made with the current key.
+pub(super) fn decode(cx: &Context, cursor: &[u8]) -> Option<u64> {
+    let ((key, _), (tag, content)) = (cx.change_head?, cursor.split_first_chunk()?);
+    let (tag, mut content) = (u64::from_le_bytes(*tag), Content::try_from(content).ok()?);
+    toggle_mask(key, tag, &mut content);
+    let head = u64::from_le_bytes(*content.first_chunk()?);
+    (siphash(key, 0, &content) == tag).then_some(head)
 }

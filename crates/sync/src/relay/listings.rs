@@ -25,7 +25,7 @@ use crate::protocol::workspace::{
     UPDATE_BYTES, WORKSPACES_MAX, WorkspaceMessage,
 };
 use crate::relay::backlog::{Backlog, Recipient, send_status};
-use crate::relay::listing_access::{PrefixAccess, names_in, position_of, summary};
+use crate::relay::listing_access::{PrefixAccess, names_in, summary};
 use crate::relay::listing_cursor;
 use crate::relay::purge::Purges;
 use crate::relay::push_pace::{Pace, RecentChanges};
@@ -89,7 +89,7 @@ pub(crate) struct Listings {
     recent: RecentChanges,
     deltas: RecentDeltas,
     selector: Option<Arc<dyn FieldSelector>>,
-    /// The last ticket of an [`Event::ReadFields`].
+    /// The last ticket of an [`Event::ReadFields`] or [`Event::FindChanged`].
     ticket: u64,
 }
 
@@ -144,7 +144,8 @@ impl Listings {
                 let is_outdated = own.as_deref().map(Rows::hash) != selection;
                 subscription.selection = own;
                 let symbols = if is_outdated { &[] } else { &symbols[..] };
-                match subscription.start(cx, link, prefix, (key, symbols), &cursor) {
+                let hint = (&cursor[..], &mut self.ticket);
+                match subscription.start(cx, link, prefix, (key, symbols), hint) {
                     Ok(Some(mut backlog)) => {
                         if let Some(selection) = &subscription.selection {
                             backlog.carry_rows(selection, is_outdated);
@@ -317,6 +318,17 @@ impl Listings {
         }
     }
 
+    /// Queues the entries that the I/O layer has found for a cursor.
+    pub(crate) fn queue_changed(&mut self, link: LinkId, ticket: u64, names: Vec<DocumentName>) {
+        let subscriber = self.subscribers.get_mut(&link).into_iter();
+        let subscriptions = subscriber.flat_map(|it| it.subscriptions.values_mut());
+        let mut backlogs = subscriptions.filter_map(|it| it.backlog.as_mut());
+        if let Some(backlog) = backlogs.find(|it| it.search.is_some_and(|it| it.0 == ticket)) {
+            backlog.search = None;
+            backlog.names.extend(names.into_iter().map(|it| (it, None)));
+        }
+    }
+
     /// Tells a client which of its listings wait for fields, so that it does not take them for current.
     pub(crate) fn announce_rows(&mut self, cx: &mut Context, link: LinkId) {
         let subscriber = self.subscribers.get_mut(&link).into_iter();
@@ -475,7 +487,7 @@ impl Subscription {
         link: LinkId,
         prefix: Arc<str>,
         (key, symbols): (u64, &[Symbol]),
-        cursor: &[u8],
+        (cursor, last_ticket): (&[u8], &mut u64),
     ) -> Result<Option<Backlog>, ListingStatus> {
         let granted = cx.links.get(&link).and_then(|it| it.prefix_right(&prefix));
         match self.access {
@@ -509,9 +521,8 @@ impl Subscription {
         let mut sketch = Sketch::new(HashKey([key, 0]), symbols.len());
         let mut items = self.access.items(cx, link, key, &names);
         let mut backlog = Backlog::default();
-        for &(item, name) in &items {
+        for &(item, _) in &items {
             sketch.toggle(item);
-            backlog.position = backlog.position.max(position_of(cx, name));
         }
         let mut difference = BTreeSet::new();
         if symbols.is_empty() {
@@ -521,7 +532,20 @@ impl Subscription {
             items.retain(|(item, _)| difference.remove(item));
         } else {
             let after = listing_cursor::decode(cx, cursor).ok_or(ListingStatus::NeedSymbols)?;
-            items.retain(|(_, name)| position_of(cx, name) > after);
+            let with_digest = |(_, name): (u64, &DocumentName)| match summary(cx, name, Right::Read)
+            {
+                Summary::Stored { digest, .. } => Some((name.clone(), digest)),
+                Summary::Missing | Summary::Purged => None,
+            };
+            let documents: Vec<_> = items.drain(..).filter_map(with_digest).collect();
+            *last_ticket += 1;
+            backlog.search = Some((*last_ticket, documents.len()));
+            cx.events.push(Event::FindChanged {
+                link,
+                ticket: *last_ticket,
+                after,
+                documents,
+            });
             backlog.checksum_key = Some(key);
         }
         backlog.stale = Some(difference.into_iter().collect());

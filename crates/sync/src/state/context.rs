@@ -70,6 +70,8 @@ pub(crate) struct Context {
     pub(crate) rollback: Option<Time>,
     /// The epoch that a relay states to its clients.
     pub(crate) store_epoch: Option<u64>,
+    /// The arguments of `Node::set_change_head`.
+    pub(crate) change_head: Option<([u64; 2], u64)>,
     /// The runs that a relay states with its epoch.
     pub(crate) store_runs: Vec<u64>,
     /// Whether a client emits `Event::RelayEpoch` and `Event::RelayVersion`.
@@ -106,6 +108,7 @@ impl Context {
             last_probe: 0,
             rollback: None,
             store_epoch: None,
+            change_head: None,
             store_runs: Vec::new(),
             watches_relays: false,
             purge_epochs: BTreeMap::new(),

@@ -5,7 +5,7 @@ use driftwood_sync::{Input, Token, WorkspaceEntry};
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
 use crate::devices::PREFIX;
-use crate::records::{READER, RELAY, Records, SUBSCRIBE, record};
+use crate::records::{CURSOR_KEY, READER, RELAY, Records, SUBSCRIBE, record};
 
 const COUNT: usize = 600;
 
@@ -15,6 +15,7 @@ fn missed(count: usize) -> Records {
     let link = records.world.link_between(READER, RELAY).unwrap();
     records.world.cut(link);
     records.set(0..count / 3, "waiting for a review by the customer");
+    records.world.update_catalog(RELAY, CURSOR_KEY);
     records
 }
 
@@ -37,6 +38,14 @@ fn catch_up_takes_one_subscription() {
     assert_eq!(catch_up(&mut records), 1);
     records.assert_synced_within(20, 60_000);
     assert_eq!(records.world.hosts[READER].device.refreshes, 0);
+}
+
+#[test]
+fn cursor_survives_a_restart_of_the_relay() {
+    let mut records = missed(COUNT);
+    records.world.restart(RELAY);
+    records.world.update_catalog(RELAY, CURSOR_KEY);
+    assert_eq!(catch_up(&mut records), 1);
 }
 
 #[test]
@@ -97,25 +106,24 @@ fn cursor_that_is_older_than_the_stored_listing_works() {
 }
 
 #[test]
-fn damaged_cursor_or_that_of_another_process_falls_back_to_the_sketch() {
-    for damage in [None, Some(vec![1; 16]), Some(vec![1; 3]), Some(vec![1; 65])] {
+fn damaged_cursor_or_that_of_another_store_falls_back_to_the_sketch() {
+    for damage in [None, Some(vec![1; 20]), Some(vec![1; 3]), Some(vec![1; 65])] {
         let mut records = missed(COUNT);
         match damage {
             Some(bytes) => records.world.hosts[READER].device.cursor = bytes,
-            None => records.world.restart(RELAY),
+            None => records.world.update_catalog(RELAY, [3, 4]),
         }
         assert!(catch_up(&mut records) > 1);
     }
 }
 
 #[test]
-fn cursor_does_not_show_changes_of_other_documents() {
+fn cursor_does_not_show_whether_other_documents_have_changed() {
     let mut records = Records::new(2);
-    let token = Token("bob read notes/1".into());
-    records.world.input(READER, Input::Token { token });
-    records.world.sync_all();
     let before = cursor(&records);
-    records.set(0..1, "done");
+    records.world.pass(std::time::Duration::from_millis(1));
     catch_up(&mut records);
-    assert_eq!(cursor(&records), before);
+    let after = cursor(&records);
+    let mut pairs = before.chunks(4).zip(after.chunks(4));
+    assert!(!after.is_empty() && pairs.all(|(old, new)| old != new));
 }

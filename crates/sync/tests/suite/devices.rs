@@ -31,6 +31,8 @@ pub(crate) struct Device {
     pub(crate) endpoint: Option<Right>,
     /// The documents that this endpoint shares one by one. With them, it also answers questions about documents.
     pub(crate) shares: Option<Shares>,
+    /// On a relay, the digest and the change number of each document.
+    catalog: BTreeMap<DocumentName, (u64, u64)>,
 }
 
 impl World {
@@ -65,6 +67,20 @@ impl World {
         if takes_updates {
             self.take_updates(host);
         }
+    }
+
+    /// Numbers a relay's changes since the last call, as its catalog does in the background.
+    pub(crate) fn update_catalog(&mut self, relay: usize, key: [u64; 2]) {
+        let host = &mut self.hosts[relay];
+        let catalog = &mut host.device.catalog;
+        let head = catalog.values().map(|it| it.1).max().unwrap_or(0) + 1;
+        for name in host.node.documents() {
+            let digest = host.node.version(name).unwrap().digest();
+            if catalog.get(name).is_none_or(|it| it.0 != digest) {
+                catalog.insert(name.clone(), (digest, head));
+            }
+        }
+        host.node.set_change_head(key, head);
     }
 
     pub(crate) fn take_updates(&mut self, host: usize) {
@@ -228,6 +244,23 @@ impl World {
                         .collect();
                     self.call(host, |node, now| {
                         node.documents_read(now, link, logs).collect()
+                    });
+                }
+                Event::FindChanged {
+                    link,
+                    ticket,
+                    after,
+                    mut documents,
+                } => {
+                    let catalog = &self.hosts[host].device.catalog;
+                    documents.retain(|(name, digest)| {
+                        catalog
+                            .get(name)
+                            .is_none_or(|it| it.0 != *digest || it.1 > after)
+                    });
+                    let names = documents.into_iter().map(|it| it.0).collect();
+                    self.call(host, |node, now| {
+                        node.changed_found(now, link, ticket, names).collect()
                     });
                 }
                 Event::WorkspaceAccessRequest { link, prefix } => self.call(host, |node, now| {

@@ -11,6 +11,8 @@ pub(crate) const RELAY: usize = 0;
 pub(crate) const WRITER: usize = 1;
 pub(crate) const READER: usize = 2;
 
+pub(crate) const CURSOR_KEY: [u64; 2] = [1, 2];
+
 pub(crate) const SUBSCRIBE: u8 = 0x19;
 pub(crate) const LISTING: u8 = 0x1b;
 pub(crate) const FETCH: u8 = 0x1c;
@@ -45,6 +47,7 @@ impl Records {
             edit.map("fields").set("state", "open").unwrap();
         });
         this.world.sync_all();
+        this.world.update_catalog(RELAY, CURSOR_KEY);
         this.reset_counters();
         this.world.device(&[RELAY], "bob", Keep::All);
         this.world.take_updates(READER);

@@ -1,11 +1,12 @@
-//! Connects the rows of workspace listings to the catalog.
+//! Connects the rows and cursors of workspace listings to the catalog.
 
 use std::sync::Arc;
 
 use driftwood_net::clock;
+use driftwood_sync::{DocumentName, LinkId};
 
 use super::EventLoop;
-use crate::pipeline::catalog_queue::FieldsAnswer;
+use crate::pipeline::catalog_queue::{FieldsAnswer, Search};
 use crate::rules::Rules;
 
 impl EventLoop {
@@ -13,6 +14,19 @@ impl EventLoop {
         self.catalog.set_rules(Arc::clone(rules));
         let selector = Some(Arc::clone(rules) as _);
         (self.outputs).extend(self.node.set_field_selector(clock::now(), selector));
+        self.drain();
+    }
+
+    /// Under overload the search finds nothing. The client then notices a wrong checksum, and sends a longer sketch.
+    pub(super) fn search(&mut self, search: Search) {
+        let (link, ticket) = (search.link, search.ticket);
+        if !self.catalog.search(search) {
+            self.on_changed(link, ticket, Vec::new());
+        }
+    }
+
+    pub(super) fn on_changed(&mut self, link: LinkId, ticket: u64, names: Vec<DocumentName>) {
+        (self.outputs).extend(self.node.changed_found(clock::now(), link, ticket, names));
         self.drain();
     }
 
