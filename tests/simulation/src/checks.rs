@@ -11,6 +11,7 @@ mod loading;
 mod purges;
 mod removals;
 mod repairs;
+pub(crate) mod rows;
 pub(crate) mod rules;
 mod status;
 mod traces;

@@ -93,6 +93,8 @@ pub struct Tally {
     pub refusals: usize,
     /// A commit after a refused one was written again.
     pub replays: usize,
+    /// A copy was evicted.
+    pub evictions: usize,
 }
 
 /// Plays a story and checks the promises. `prints_trace` prints each step and message.

@@ -16,6 +16,7 @@ use serde_json::json;
 
 use self::ages::Ages;
 use self::history::Histories;
+use crate::checks::rows::SUMMARY;
 use crate::checks::rules::RULES;
 use crate::device::Request;
 use crate::dialler::Dialler;
@@ -185,8 +186,13 @@ impl Server {
         let files = &self.files.folder;
         let relay = Relay::start(config, &options, store.clone(), files, self.rollback, true);
         let mut relay = relay.expect("the relay starts");
-        if self.setup.has_rules {
-            relay.set_rules(RULES, &[]).expect("the rules are valid");
+        let tables = [
+            (self.setup.has_rules, RULES),
+            (self.setup.is_partial, SUMMARY),
+        ];
+        let rules: String = (tables.into_iter().filter_map(|it| it.0.then_some(it.1))).collect();
+        if !rules.is_empty() {
+            relay.set_rules(&rules, &[]).expect("the rules are valid");
         }
         if self.dials {
             relay.add_peer();

@@ -11,6 +11,7 @@ mod encryption;
 mod generate;
 mod history;
 mod parse;
+mod partial;
 mod rules;
 mod runs;
 
@@ -119,6 +120,8 @@ pub(crate) struct Setup {
     pub(crate) is_encrypted: bool,
     /// Whether the relays have [rules](crate::checks::rules::RULES).
     pub(crate) has_rules: bool,
+    /// Whether the browsers' workspaces list rows, and [keep](crate::checks::rows::keeps) only some documents.
+    pub(crate) is_partial: bool,
 }
 
 impl Setup {

@@ -163,6 +163,12 @@ pub(crate) enum Kind {
     RefusedWorkLost(char),
     /// The insertion of this letter is listed as refused twice, or although a relay has accepted it.
     RefusedWorkDoubled(char),
+    /// An evicted copy had something that no relay has.
+    EvictedWork,
+    /// A copy that the app does not keep stays beyond the limit of the cache.
+    NotEvicted,
+    /// A workspace's row differs from the relay's document.
+    WrongRow(String),
     /// The run ended with a panic, or never came to rest.
     Crash(String),
 }
@@ -186,6 +192,7 @@ impl Violation {
         match self.kind {
             Kind::NotStored
             | Kind::StoredLate
+            | Kind::EvictedWork
             | Kind::JournalGap
             | Kind::ReferenceWithoutFile
             | Kind::NotRecovered(_)
@@ -209,6 +216,7 @@ impl Violation {
             | Kind::ReferenceIgnored
             | Kind::StaleFileRefusal(_)
             | Kind::NotDownloaded
+            | Kind::NotEvicted
             | Kind::NeverSynced
             | Kind::LingeringError
             | Kind::LingeringLoginRefusal
@@ -228,6 +236,7 @@ impl Violation {
             | Kind::DotReusable
             | Kind::WrongContent(_)
             | Kind::WrongListing
+            | Kind::WrongRow(_)
             | Kind::UpdatedAsEmpty
             | Kind::OpenedBehind
             | Kind::CrossedAccounts => Promise::CopiesAgree,

@@ -65,7 +65,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 35] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 36] {
     let Tally {
         collections,
         loans,
@@ -102,6 +102,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 35] {
         killed_migrations,
         refusals,
         replays,
+        evictions,
     } = *tally;
     [
         ("a collection of tombstones", collections > 0),
@@ -139,6 +140,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 35] {
         ("a killed migration", killed_migrations > 0),
         ("a refused commit", refusals > 0),
         ("a replayed commit", replays > 0),
+        ("an eviction", evictions > 0),
     ]
 }
 

@@ -26,6 +26,7 @@ mod recoveries;
 mod refusals;
 mod revocations;
 mod rollback;
+mod rows;
 mod saving;
 mod scale;
 mod shared;

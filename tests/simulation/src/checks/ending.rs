@@ -296,7 +296,8 @@ impl World {
         let open = shell.document(name).map(|it| it.version().clone());
         let is_followed = host.setup.profile == Profile::Native && !stored.is_empty();
         let may_read = host.right_to(name).is_some();
-        let downloads = may_read && (host.setup.has_workspace || open.is_some() || is_followed);
+        let is_held = host.setup.has_workspace && !self.may_lack(index, name);
+        let downloads = may_read && (is_held || open.is_some() || is_followed);
         if open
             .as_ref()
             .is_some_and(|version| !stored.includes(version))
@@ -318,7 +319,9 @@ impl World {
         } else if !may_read && self.is_listed(index, name) {
             Some(Kind::RevokedButListed)
         } else {
-            (downloads && self.is_listed_wrongly(index, name)).then_some(Kind::WrongListing)
+            (downloads && self.is_listed_wrongly(index, name))
+                .then_some(Kind::WrongListing)
+                .or_else(|| self.remaining_of_row(index, name))
         }
     }
 }

@@ -23,6 +23,7 @@ const ACKS_DELAY_MS: u64 = 1_000;
 impl World {
     pub(crate) fn check_status(&mut self, index: usize) {
         self.end_exemptions();
+        self.check_evictions(index);
         let device = &self.devices[index];
         let disk = &device.host.disk;
         // A client gets over the fault only with its next attempt to open the storage or to write.
@@ -166,6 +167,7 @@ impl World {
             Some(doc) => shell.core().node().is_synced(name).then(|| doc.version()),
             // A workspace lists a deleted document without downloading it.
             None if stored.is_empty() && was_deleted() => None,
+            None if self.may_lack(index, name) => None,
             None => (host.setup.has_workspace && claims.contains(&(Claim::Synced, true)))
                 .then_some(&downloaded),
         };

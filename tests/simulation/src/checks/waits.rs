@@ -96,7 +96,8 @@ impl World {
         self.monitor.tally.busy_waits += usize::from(is_busy && !notes.is_empty());
         for (name, (stored, held)) in notes.iter().zip(due) {
             let (stored_now, held_now) = self.both_versions(waiter, name);
-            let is_hidden = stored_now.is_empty() && self.monitor.ledger.is_deleted(name, &held);
+            let is_hidden = stored_now.is_empty() && self.monitor.ledger.is_deleted(name, &held)
+                || self.may_lack(waiter, name) && self.row_covers(waiter, name, &held);
             if !held_now.includes(&stored) && !self.is_abandoned(waiter, name) {
                 let kind = Kind::FalseClaim(Claim::Synced, self.lack(waiter, name, &stored));
                 self.report_on(kind, waiter, name);

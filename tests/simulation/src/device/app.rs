@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use driftwood_client_core::account::Destination;
 use driftwood_client_core::driver::io::{Content as _, Storage as _};
-use driftwood_client_core::driver::{self, Backlog, State, SyncState, Workspace};
+use driftwood_client_core::driver::{self, Backlog, Partial, State, SyncState, Workspace};
 use driftwood_client_core::storage::comparison;
 use driftwood_client_core::{Core, Fault, LocalCopy};
 use driftwood_crdt::{Doc, Journal, ReplicaId, VersionVector};
@@ -235,16 +235,36 @@ impl Shell {
     fn open_workspace(&mut self) {
         let (client, prefix) = (&self.client, self.client.host().notebook().prefix);
         let workspace = Workspace::new(client.retain(), prefix.to_owned(), Index::new(client));
+        if client.host().is_partial {
+            workspace.partial.set(Partial {
+                has_rows: true,
+                cache_bytes: Some(0),
+            });
+        }
         self.workspace = Some(workspace.clone());
         let started = self.hurry(async move {
             workspace.load(false).await;
             workspace.start();
             match workspace.client.profile {
+                Profile::Browser if workspace.partial.get().has_rows => {
+                    workspace.run_loop(Keep::Opened)
+                }
                 Profile::Browser => workspace.run_loop(Keep::All),
                 Profile::Native => workspace.set_leading(Some(Keep::All)),
             }
         });
         started.expect("starting waits only for the disk");
+    }
+
+    /// Returns the text that the app's list shows for a document.
+    pub(crate) fn row(&self, name: &DocumentName) -> Option<String> {
+        self.workspace
+            .as_ref()?
+            .index
+            .rows
+            .borrow()
+            .get(name)
+            .cloned()
     }
 
     pub(crate) fn core(&self) -> Ref<'_, Core> {

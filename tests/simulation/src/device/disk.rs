@@ -56,6 +56,8 @@ struct Shared {
     /// The last reading of the drive, and the drive's count of changes then.
     contents: RefCell<Option<(u64, Rc<Contents>)>>,
     past_records: RefCell<BTreeMap<DocumentName, Vec<Vec<u8>>>>,
+    /// The evicted copies, until the checks take them.
+    evicted: RefCell<Vec<(DocumentName, Rc<StoredCopy>)>>,
     /// The copies that the first release has edited.
     first_release: RefCell<BTreeSet<(User, DocumentName)>>,
     /// The lock of the tab that downloads for the workspace.
@@ -95,6 +97,7 @@ impl Disk {
                 drive: Rc::new(Drive::new(rng)),
                 contents: RefCell::default(),
                 past_records: RefCell::default(),
+                evicted: RefCell::default(),
                 first_release: RefCell::default(),
                 leader: RefCell::default(),
             }),
@@ -242,6 +245,18 @@ impl Disk {
             return contents.clone();
         }
         let contents = Rc::new(Contents::read(drive, last.as_ref().map(|it| &*it.1)));
+        if let Some((_, before)) = &*last {
+            for (_, removal) in contents
+                .evictions
+                .iter()
+                .filter(|it| it.0 >= before.removals)
+            {
+                let gone = (before.copies.iter())
+                    .filter(|((user, name), _)| removal.evicts(name, user.owner()));
+                (self.shared.evicted.borrow_mut())
+                    .extend(gone.map(|(key, copy)| (key.1.clone(), copy.clone())));
+            }
+        }
         let mut past = self.shared.past_records.borrow_mut();
         for ((_, name), copy) in &contents.copies {
             let past = past.entry(name.clone()).or_default();
@@ -252,6 +267,12 @@ impl Disk {
             }
         }
         last.insert((drive.changes.get(), contents)).1.clone()
+    }
+
+    /// Returns the copies that were evicted since the last call.
+    pub(crate) fn take_evicted(&self) -> Vec<(DocumentName, Rc<StoredCopy>)> {
+        self.contents();
+        self.shared.evicted.take()
     }
 
     fn own_copy(&self, owner: User, name: &DocumentName) -> Option<Rc<StoredCopy>> {

@@ -110,6 +110,8 @@ pub(crate) struct Host {
     pub(crate) address: usize,
     /// Whether the disk has a second tab.
     pub(crate) has_sibling: bool,
+    /// Whether the app's workspace holds only some documents.
+    pub(crate) is_partial: bool,
     /// The newest generation of the key that the app has. It also has all earlier ones.
     pub(crate) newest_key: u8,
     pub(crate) odd_key: OddKey,
@@ -163,6 +165,9 @@ impl Host {
             has_relay: true,
             address: 0,
             has_sibling: false,
+            is_partial: world.is_partial
+                && setup.has_workspace
+                && setup.profile == crate::story::Profile::Browser,
             newest_key: 0,
             odd_key: OddKey::Absent,
             notebooks,

@@ -36,6 +36,9 @@ impl Display for Story {
         if setup.has_rules {
             write!(f, ", rules")?;
         }
+        if setup.is_partial {
+            write!(f, ", partial sync")?;
+        }
         if setup.relays > 1 {
             write!(f, ", {} linked relays", setup.relays)?;
         }

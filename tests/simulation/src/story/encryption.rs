@@ -18,6 +18,7 @@ impl Story {
             return self;
         }
         (setup.has_history, setup.has_little_memory, setup.has_rules) = (false, false, false);
+        setup.is_partial = false;
         for step in &mut self.steps {
             step.op = match step.op {
                 Op::Visit(device, note, _) => {

@@ -138,7 +138,9 @@ impl Story {
         super::bursts::add(&generator.rng, &setup, &mut steps, generator.notes);
         let story = Self { seed, setup, steps };
         match seed % 5 {
+            1 if seed % 20 == 1 => story.partial().with_rules(),
             1 => story.with_rules(),
+            3 => story.partial(),
             2 => story.encrypted(),
             _ => story,
         }
@@ -173,6 +175,7 @@ fn setup(rng: &Rng, faults: &[Fault]) -> Setup {
         has_little_memory: false,
         is_encrypted: false,
         has_rules: false,
+        is_partial: false,
     }
 }
 

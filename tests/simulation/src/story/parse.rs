@@ -67,6 +67,7 @@ fn header(line: &str) -> Option<Story> {
         has_little_memory: line.contains("little memory"),
         is_encrypted: line.contains("encrypted"),
         has_rules: line.contains("rules"),
+        is_partial: line.contains("partial sync"),
     };
     let steps = Vec::new();
     Some(Story { seed, setup, steps }).filter(|it| prints_as(it, line))

@@ -1,6 +1,7 @@
 //! The app's end of a workspace: the reads and writes that the driver's loop asks for, and the lock of the leading tab.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
 
@@ -14,10 +15,11 @@ use driftwood_client_core::storage::layout::{CopyId, visible_to};
 use driftwood_client_core::storage::view::View;
 use driftwood_client_core::storage::{downloads, listing, loading};
 use driftwood_crdt::{ReplicaId, VersionVector};
-use driftwood_sync::DocumentName;
+use driftwood_sync::{DocumentName, DocumentState};
 
 use super::{Client, Errors, Failure, format_of};
-use crate::content::Shown;
+use crate::checks::rows::keeps;
+use crate::content::{Shown, text};
 use crate::device::Effect;
 use crate::device::disk::Lock;
 use crate::story::Profile;
@@ -28,6 +30,9 @@ pub(in crate::device) struct Index {
     pub(in crate::device) is_evicted: Cell<bool>,
     candidacy: Cell<Candidacy>,
     lock: RefCell<Option<Rc<()>>>,
+    /// The texts of the local copies, and those that the list shows.
+    copies: RefCell<BTreeMap<DocumentName, String>>,
+    pub(in crate::device) rows: RefCell<BTreeMap<DocumentName, String>>,
 }
 
 impl Index {
@@ -37,6 +42,8 @@ impl Index {
             is_evicted: Cell::new(false),
             candidacy: Cell::new(Candidacy::Withdraw),
             lock: RefCell::default(),
+            copies: RefCell::default(),
+            rows: RefCell::default(),
         }
     }
 
@@ -104,14 +111,49 @@ impl io::Index<Client> for Index {
         let found = client.reader()?.read(Freshness::Latest, query).await?;
         for (name, copies) in names.iter().zip(found) {
             let mut version = VersionVector::new();
+            self.copies.borrow_mut().remove(name);
             for copy in copies {
                 let loaded = loading::load(ReplicaId::new(0), &copy.records, &copy.head.version)?;
                 version.merge(loaded.doc.version());
+                if !loaded.doc.version().is_empty() {
+                    self.copies
+                        .borrow_mut()
+                        .insert(name.clone(), text(&loaded.doc));
+                }
             }
             if workspace.is_stored() {
                 workspace.set_stored(name, &version);
             }
         }
+        Ok(())
+    }
+
+    async fn choose(
+        &self,
+        workspace: &Workspace<Client>,
+        names: &[DocumentName],
+    ) -> Result<(), Failure> {
+        let (node, mut choices) = (workspace.client.node(), Vec::new());
+        for name in names {
+            let entry = node.workspace_entry(&workspace.prefix, name);
+            let row = entry
+                .filter(|it| it.state() == DocumentState::Live)
+                .and_then(|entry| {
+                    let copy = self.copies.borrow().get(name).cloned();
+                    copy.or_else(|| {
+                        let fields: serde_json::Value =
+                            serde_json::from_str(entry.fields()?).ok()?;
+                        Some(fields["body"].as_str().unwrap_or_default().to_owned())
+                    })
+                });
+            choices.push((name.clone(), row.as_deref().is_some_and(keeps)));
+            match row {
+                Some(row) => self.rows.borrow_mut().insert(name.clone(), row),
+                None => self.rows.borrow_mut().remove(name),
+            };
+        }
+        drop(node);
+        workspace.set_kept(choices);
         Ok(())
     }
 

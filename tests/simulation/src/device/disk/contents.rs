@@ -74,6 +74,8 @@ pub(crate) struct Contents {
     pub(crate) copies: BTreeMap<(User, DocumentName), Rc<StoredCopy>>,
     /// The length of the removal log.
     pub(super) removals: usize,
+    /// The evictions in it, with their indexes.
+    pub(super) evictions: Vec<(usize, removal::Removal)>,
     /// The [entry](Plan::entry) of each replacement in it.
     pub(crate) plans: Vec<u64>,
     listings: OnceCell<Vec<Listing>>,
@@ -90,6 +92,7 @@ impl Contents {
         let mut contents = Self {
             copies: BTreeMap::new(),
             removals: 0,
+            evictions: Vec::new(),
             plans: Vec::new(),
             listings: OnceCell::new(),
             unsent: Default::default(),
@@ -103,6 +106,7 @@ impl Contents {
             .iter()
             .filter_map(|it| Plan::decode(it.1.plan.as_ref()?).ok());
         (contents.removals, contents.plans) = (log.len(), plans.map(|it| it.entry).collect());
+        contents.evictions = log.into_iter().filter(|it| it.1.is_eviction).collect();
         for (key, mut copy) in contents.query(read_copies) {
             let same = previous.and_then(|it| it.copies.get(&key));
             copy.version = match same.filter(|it| it.records == copy.records) {
