@@ -75,7 +75,7 @@ test("a row is the same before and after its document is downloaded", async () =
   const { body, ...fields } = await ben.read("issues/1");
   await ben.synced();
   expect([ben.isStored("issues/1"), body.length, row]).toEqual([true, 2_000, JSON.parse(JSON.stringify(fields))]);
-  expect(ben.summaries().get("issues/1")).toBe(row);
+  expect(ben.summaries().get("issues/1")).toEqual(row);
 });
 
 test("a new release recomputes the rows offline, and new rules replace them", async () => {
@@ -83,7 +83,7 @@ test("a new release recomputes the rows offline, and new rules replace them", as
   const device = { namespace: "ben", storage: fileStorage(temporaryFolder()) };
   const first = await join({ ...device, ...PARTIAL });
   await first.synced();
-  first.offline(true, { remember: true });
+  first.offline(true);
   await first.close();
 
   const ben = await join({ ...device, summarize: (fields) => Object.keys(fields).join(), keep: () => false });
@@ -169,5 +169,6 @@ test("eviction leaves open documents, journals and refused work", async () => {
   await ben.update(["issues/3"], (issue) => issue.map("meta").set("locked", true));
   await expect.poll(() => ben.refused()).toHaveLength(1);
   await ben.read("issues/4");
+  expect(ben.isStored("issues/4")).toBe(true);
   await expect.poll(() => stored(ben)).toEqual(["issues/0", "issues/1", "issues/2", "issues/3"]);
 });

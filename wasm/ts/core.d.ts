@@ -340,6 +340,7 @@ export class RawWorkspace {
   start(): void;
   emitEntries(all: boolean): void;
   setPartial(hasRows: boolean, cacheBytes: number | undefined): void;
+  isStored(name: string): boolean;
   selection(): string | undefined;
   updateRows(): Promise<void>;
   runLoop(keepsAll: boolean): void;

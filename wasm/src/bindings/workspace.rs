@@ -10,7 +10,7 @@ use driftwood_client_core::storage::layout::{self, HIDDEN_NAMES};
 use driftwood_client_core::{Action, Purpose};
 use driftwood_crdt::VersionVector;
 use driftwood_sync::deletion::Content;
-use driftwood_sync::{DocumentName, Keep};
+use driftwood_sync::{DocumentName, Keep, WorkspaceEntry};
 use js_sys::{Array, Function, Promise};
 use wasm_bindgen::prelude::*;
 
@@ -117,6 +117,14 @@ impl RawWorkspace {
     #[wasm_bindgen(js_name = isOpen)]
     pub fn is_open(&self, name: &str) -> bool {
         document_name(name).is_ok_and(|name| self.0.client.document(&name).is_some())
+    }
+
+    /// Whether the listing knows of a local copy. The index follows a moment later.
+    #[wasm_bindgen(js_name = isStored)]
+    pub fn is_stored(&self, name: &str) -> bool {
+        let node = self.0.client.node();
+        let entry = |name| node.workspace_entry(&self.0.prefix, &name);
+        (document_name(name).ok().and_then(entry)).is_some_and(WorkspaceEntry::is_stored)
     }
 
     /// Whether an edit is on its way to storage. O(open documents).
