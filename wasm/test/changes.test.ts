@@ -3,7 +3,8 @@ import { fileURLToPath } from "node:url";
 import { build } from "rolldown";
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 
-import { changes, type ChangesOptions, DriftwoodError, type FeedChange } from "driftwood-sync/changes";
+import { DriftwoodError } from "driftwood-sync";
+import { changes, type ChangesOptions, type FeedChange } from "driftwood-sync/changes";
 import { type TestRelay, testRelay } from "driftwood-sync/testing";
 
 const { program, scratch, service } = createRequire(import.meta.filename)("../../relay/e2e/support.mjs");

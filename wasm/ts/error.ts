@@ -1,5 +1,7 @@
 import type { DriftwoodErrorShape } from "./types.js";
 
+const BRAND = Symbol.for("DriftwoodError");
+
 /** Every error of this package: an `Error` with a `code` that stays the same while messages may change. */
 export class DriftwoodError extends Error implements DriftwoodErrorShape {
   override readonly name = "DriftwoodError";
@@ -10,6 +12,13 @@ export class DriftwoodError extends Error implements DriftwoodErrorShape {
     options?: ErrorOptions,
   ) {
     super(message, options);
+    Object.defineProperty(this, BRAND, { value: true });
+  }
+
+  /** An entry point that works without the WebAssembly module has its own copy of this class. */
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    if (this !== DriftwoodError) return super[Symbol.hasInstance](value);
+    return typeof value === "object" && value !== null && BRAND in value;
   }
 }
 

@@ -144,7 +144,10 @@ impl Host {
     }
 
     pub(super) fn new(world: &Setup, setup: DeviceSetup, rng: Rng) -> Self {
-        Self::with(world.notebooks(), world.token_lifetime_ms, setup, rng)
+        let mut host = Self::with(world.notebooks(), world.token_lifetime_ms, setup, rng);
+        host.is_partial =
+            world.is_partial && setup.has_workspace && setup.profile == Profile::Browser;
+        host
     }
 
     fn with(
@@ -165,9 +168,7 @@ impl Host {
             has_relay: true,
             address: 0,
             has_sibling: false,
-            is_partial: world.is_partial
-                && setup.has_workspace
-                && setup.profile == crate::story::Profile::Browser,
+            is_partial: false,
             newest_key: 0,
             odd_key: OddKey::Absent,
             notebooks,
