@@ -6,7 +6,7 @@
 
 use std::cell::Ref;
 use std::future::Future;
-use std::ops::Deref;
+use std::ops::{Deref, Range};
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -237,8 +237,8 @@ pub struct Evictable {
     pub digest: u64,
     /// Its size.
     pub bytes: u64,
-    /// It stays unless it was [used](Record::Used) at this time or later. A copy without a record was used at time zero.
-    pub used_since: Time,
+    /// Whether it stays unless it was [used](Record::Used) since it was stored.
+    pub needs_use: bool,
 }
 
 /// The result of [`Storage::evict`].
@@ -507,13 +507,13 @@ pub trait Storage: Host {
         Ok(())
     }
 
-    /// Removes the least recently used of some copies, until they add up to `bytes`. It leaves those that were used after
-    /// `used_before`, and those with anything that a relay lacks. Clients learn of it as of a [`Removal::evicts`](super::Removal::evicts).
+    /// Removes the least recently used of some copies, until they add up to `bytes`. It leaves those that were used
+    /// within `recent`, and those with anything that a relay lacks. Clients learn of it as of a [`Removal::evicts`](super::Removal::evicts).
     async fn evict(
         &self,
         owner: Owner,
         copies: Vec<Evictable>,
-        (bytes, used_before): (u64, Time),
+        (bytes, recent): (u64, Range<Time>),
     ) -> Result<Evicted, Self::Error> {
         Ok(Evicted::default())
     }

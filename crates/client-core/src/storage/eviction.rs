@@ -1,6 +1,7 @@
 //! Removes copies that a relay has, to make room.
 
 use std::cell::RefCell;
+use std::ops::Range;
 use std::rc::Rc;
 
 use driftwood_crdt::ordered::BTreeMap;
@@ -24,7 +25,7 @@ fn choose(
     view: &View<'_>,
     owner: Option<&str>,
     copies: &[Evictable],
-    (mut bytes, used_before): (u64, Time),
+    (mut bytes, recent): (u64, Range<Time>),
 ) -> Evicted {
     let (mut needed, mut times) = (inventory::copies_in_outboxes(view), BTreeMap::new());
     for section in [JOURNALS, EXPIRED] {
@@ -55,14 +56,14 @@ fn choose(
         }
         let has_guest_copy =
             || owner.is_some() && copy::exists(view, &CopyId::new(None, &copy.name));
-        let is_spare = used >= copy.used_since
+        let is_spare = (millis > 0 || !copy.needs_use)
             && !needed.iter().any(|it| it.name == copy.name)
             && Head::read(view, &CopyId::new(owner, &copy.name))
                 .version
                 .digest()
                 == copy.digest
             && !has_guest_copy();
-        if is_spare && used > used_before {
+        if is_spare && recent.contains(&used) {
             evicted.has_more = true;
         } else if is_spare {
             bytes = bytes.saturating_sub(copy.bytes);
@@ -85,7 +86,7 @@ impl Store {
         &self,
         owner: Owner,
         copies: Vec<Evictable>,
-        limits: (u64, Time),
+        limits: (u64, Range<Time>),
     ) -> Result<Evicted> {
         self.commit_before_reading();
         let (entry, evicted) = (self.fence(), Rc::new(RefCell::new(Evicted::default())));
@@ -95,7 +96,7 @@ impl Store {
                 return Err(Error::new(FENCED, "a copy was removed meanwhile"));
             }
             let (chosen, mut changes) = (
-                choose(view, owner.as_deref(), &copies, limits),
+                choose(view, owner.as_deref(), &copies, limits.clone()),
                 Changes::default(),
             );
             let ids: Vec<_> = (chosen

@@ -385,7 +385,7 @@ impl Storage for Client {
         &self,
         owner: Owner,
         copies: Vec<Evictable>,
-        limits: (u64, Time),
+        limits: (u64, std::ops::Range<Time>),
     ) -> Result<Evicted, Failure> {
         Ok(self.connected_store()?.evict(owner, copies, limits).await?)
     }

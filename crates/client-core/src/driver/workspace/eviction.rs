@@ -46,7 +46,7 @@ impl<S: Shell> Workspace<S> {
                     name: name.clone(),
                     digest: entry.digest(),
                     bytes: entry.bytes(),
-                    used_since: (self.rows.evicted.borrow().get(name).copied()).unwrap_or_default(),
+                    needs_use: self.rows.evicted.borrow().contains(name),
                 });
             }
         }
@@ -80,19 +80,19 @@ impl<S: Shell> Workspace<S> {
         }
         // Each eviction stays in the removal log, so it makes room for more than the next document.
         let excess = bytes - (limit - limit / 4);
-        let now = client.system_time();
-        let used_before =
-            Time::from_millis(now.as_millis().saturating_sub(DELAY.as_millis() as u64));
+        // A later time is that of a clock which has been set back since.
+        let (now, delay) = (client.system_time().as_millis(), DELAY.as_millis() as u64);
+        let recent = Time::from_millis(now.saturating_sub(delay))..Time::from_millis(now + delay);
         let owner = self.user.borrow().clone();
         // After a failure the copies stay until the next change.
         let evicted = client
-            .evict(owner, copies, (excess, used_before))
+            .evict(owner, copies, (excess, recent))
             .await
             .unwrap_or_default();
         for name in evicted.names {
             self.set_stored(&name, &driftwood_crdt::VersionVector::new());
             client.note_written(&name);
-            self.rows.evicted.borrow_mut().insert(name, now);
+            self.rows.evicted.borrow_mut().insert(name);
         }
         if evicted.has_more {
             self.plan_eviction();

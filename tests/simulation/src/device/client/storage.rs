@@ -362,7 +362,7 @@ impl io::Storage for Client {
         &self,
         owner: Owner,
         copies: Vec<Evictable>,
-        limits: (u64, Time),
+        limits: (u64, std::ops::Range<Time>),
     ) -> Result<Evicted, Failure> {
         Ok(self.reader()?.evict(owner, copies, limits).await?)
     }
