@@ -69,7 +69,7 @@ impl World {
         };
         let is_needed = copy
             .as_ref()
-            .is_none_or(|it| it.journal.is_some() || it.expired.is_some())
+            .is_none_or(|it| it.version.is_empty() || it.journal.is_some() || it.expired.is_some())
             || self.monitor.tabs(index).any(is_open)
             || !host.disk.contents().refused(host.user, name).is_empty();
         match expected {
