@@ -28,6 +28,7 @@ fn choose(
     (mut bytes, recent): (u64, Range<Time>),
 ) -> Evicted {
     let (mut needed, mut times) = (inventory::copies_in_outboxes(view), BTreeMap::new());
+    needed.retain(|it| it.owner.is_none() || it.owner.as_deref() == owner);
     for section in [JOURNALS, EXPIRED] {
         let keys = view.keys(layout::section_range(section, owner));
         needed.extend(keys.filter_map(CopyId::of_row));

@@ -651,11 +651,9 @@ impl Workspace {
     /// Records the version that this device stores. A local edit does not queue a workspace sync, because the I/O layer
     /// uploads local edits itself.
     pub(super) fn set_stored(&mut self, name: &DocumentName, version: &VersionVector) {
-        // A deleted document is not downloaded until it has a local copy, which may be outdated.
-        let was_skipped = self
-            .index
-            .get(name)
-            .is_some_and(|it| !it.is_stored() && it.state() == DocumentState::Deleted);
+        // A document that is deleted or not kept is not downloaded until it has a local copy, which may be outdated.
+        let is_skipped = |it: &WorkspaceEntry| !it.is_stored() && it.is_listed() && !self.wants(it);
+        let was_skipped = self.index.get(name).is_some_and(is_skipped);
         if self.update(name, &|entry| entry.set_stored(version))
             && (version.is_empty() || was_skipped)
         {

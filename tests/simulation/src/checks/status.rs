@@ -106,7 +106,12 @@ impl World {
         if host.disk.has_new_removals() {
             return found;
         }
-        if !stored.includes(&shell.saved(host, name, Level::Local)) {
+        let mut local = stored.clone();
+        if host.is_partial && !host.disk.is_idle() {
+            // A tab that was frozen during an eviction is storing its open document again. A relay has those changes.
+            local.merge(&self.published(name));
+        }
+        if !local.includes(&shell.saved(host, name, Level::Local)) {
             found.push(Kind::NotStored);
         }
         let saved = shell.saved(host, name, Level::Relay);

@@ -13,6 +13,8 @@ use crate::driver::io::{Evictable, Record, Shell};
 
 /// How long an eviction waits after a change, and how long a copy stays after its use.
 const DELAY: Duration = Duration::from_secs(3);
+/// The pause after an attempt that has left the cache too large. No event tells of all that can free a copy.
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 impl<S: Shell> Workspace<S> {
     /// Returns whether the workspace can do without a document's copy.
@@ -21,9 +23,13 @@ impl<S: Shell> Workspace<S> {
     }
 
     pub(super) fn plan_eviction(&self) {
-        let due = &self.rows.eviction_due;
-        if self.partial.get().cache_bytes.is_some() && due.get().is_none() {
-            due.set(Some(self.client.now() + DELAY));
+        self.plan_eviction_in(DELAY);
+    }
+
+    fn plan_eviction_in(&self, delay: Duration) {
+        let (due, time) = (&self.rows.eviction_due, self.client.now() + delay);
+        if self.partial.get().cache_bytes.is_some() && due.get().is_none_or(|it| time < it) {
+            due.set(Some(time));
             self.work.wake();
         }
     }
@@ -75,6 +81,9 @@ impl<S: Shell> Workspace<S> {
         }
         due.take();
         let (bytes, copies) = self.cached();
+        if bytes > limit {
+            self.plan_eviction_in(RETRY_DELAY);
+        }
         if bytes <= limit || copies.is_empty() {
             return;
         }
@@ -84,7 +93,6 @@ impl<S: Shell> Workspace<S> {
         let (now, delay) = (client.system_time().as_millis(), DELAY.as_millis() as u64);
         let recent = Time::from_millis(now.saturating_sub(delay))..Time::from_millis(now + delay);
         let owner = self.user.borrow().clone();
-        // After a failure the copies stay until the next change.
         let evicted = client
             .evict(owner, copies, (excess, recent))
             .await
