@@ -95,6 +95,28 @@ test("a new release recomputes the rows offline, and new rules replace them", as
   expect(stored(ben)).toEqual(["issues/0"]);
 });
 
+test("an offline edit of a document that the device lacks keeps its row, also after a restart", async () => {
+  const { join } = await team();
+  const options = { ...PARTIAL, namespace: "typist", storage: fileStorage(temporaryFolder()) };
+  let ben = await join(options);
+  await ben.synced();
+  ben.offline(true);
+  const row = ben.summaries().get("issues/3");
+  for (const key of ["first", "second"]) {
+    const issue = await ben.open("issues/3");
+    issue.map("meta").set(key, true);
+    expect([ben.summaries().get("issues/3"), ben.isStored("issues/3")]).toEqual([row, false]);
+    await issue.close();
+    await ben.close();
+    ben = await join(options);
+    expect([ben.summaries().get("issues/3"), ben.isStored("issues/3")]).toEqual([row, false]);
+  }
+  ben.offline(false);
+  await ben.synced();
+  expect(ben.summaries().get("issues/3")).toEqual({ meta: { ...row.meta, first: true, second: true } });
+  expect(ben.isStored("issues/3")).toBe(true);
+});
+
 test("erased, deleted and purged fields leave the device's storage", async () => {
   const { join, ada, edit, relay } = await team();
   for (const id of [1, 2, 3]) await edit(`issues/${id}`, (issue) => issue.map("meta").set("owner", `secret-${id}`));

@@ -269,8 +269,8 @@ export interface WorkspaceSink {
 export type RawHiddenEdit = [document: string, path: (string | number)[], kind: RawKind, content: import("./types.js").Value, isOwn: boolean];
 
 export type WorkspaceAction = "store" | "read" | "edit" | "create" | "delete" | "discard" | "restore" | "recover";
-/** A local copy. Its owner is `null` for a guest, and `undefined` if the copy is open and not stored. */
-export type CopyInfo = [name: string, owner: string | null | undefined, version: Uint8Array, bytes: number, content: unknown];
+/** A local copy. Its owner is `null` for a guest, and `undefined` if the copy is open and not stored. `isUnsynced` says that it has never had a relay's state. */
+export type CopyInfo = [name: string, owner: string | null | undefined, version: Uint8Array, bytes: number, content: unknown, isUnsynced?: boolean];
 /** The index row of a copy at a version. */
 export type IndexWrite = [name: string, owner: string | null, version: Uint8Array, row: string];
 

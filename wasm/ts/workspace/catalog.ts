@@ -7,6 +7,8 @@ export interface LocalCopy {
   readonly revision: number;
   readonly bytes: number;
   readonly summary: unknown;
+  /** Whether it has only edits that were made before the document's download. Its summary is that of the relay's fields. */
+  readonly isFragment?: boolean;
 }
 
 export class Catalog {
@@ -69,6 +71,13 @@ export class Catalog {
   /** One entry of {@link summaries}. O(1), also after a change. */
   summary(name: string): unknown {
     return this.live.has(name) ? this.#summaryOf(name) : undefined;
+  }
+
+  /** The summary that stays if an edit comes before the document's download; `undefined` if the relay has listed no fields. */
+  fragmentSummary(name: string): unknown {
+    const copy = this.copies.get(name);
+    if (copy !== undefined && !copy.isFragment) return undefined;
+    return this.#rows.get(name) ?? copy?.summary;
   }
 
   #summaryOf(name: string): unknown {

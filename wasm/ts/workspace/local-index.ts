@@ -24,7 +24,7 @@ const SMALL_BYTES = 4_096;
 const UNUSABLE_COPY_CODES = new Set(["FORMAT_TOO_NEW", "KEY_MISSING", "DECRYPTION_FAILED"]);
 
 /** A row as it is stored, in JSON. */
-export type StoredRow = [bytes: number, summarizer: number, summary?: unknown];
+export type StoredRow = [bytes: number, summarizer: number, summary?: unknown, isFragment?: true];
 
 interface Row {
   readonly version: Uint8Array;
@@ -32,6 +32,7 @@ interface Row {
   /** Identifies the function that made the summary. It is 0 if that has failed. */
   readonly summarizer: number;
   readonly summary: unknown;
+  readonly isFragment?: boolean;
 }
 
 export class LocalIndex {
@@ -82,7 +83,14 @@ export class LocalIndex {
     this.#prepared.delete(name);
     let copy = this.catalog.copies.get(name) ?? { revision: hash(document.version()), bytes: 0, summary: undefined };
     try {
-      if (this.summarizer.exists) copy = { ...copy, summary: this.#summarize(document.toJSON(), name) };
+      const row = this.catalog.fragmentSummary(name);
+      const listed = row === undefined || document.status.loaded ? undefined : row;
+      if (this.summarizer.exists)
+        copy = {
+          ...copy,
+          summary: listed ?? this.#summarize(document.toJSON(), name),
+          isFragment: listed !== undefined,
+        };
     } catch {
       // The update reports the failure.
     }
@@ -175,8 +183,12 @@ export class LocalIndex {
     if (names.length === 0) return rows;
     const [text, versions] = await this.raw.readIndex(names);
     let start = 0;
-    for (const [index, end, [bytes, summarizer, summary]] of JSON.parse(`[${text}]`) as [number, number, StoredRow][]) {
-      rows.set(names[index]!, { version: versions.subarray(start, end), bytes, summarizer, summary });
+    for (const [index, end, [bytes, summarizer, summary, isFragment]] of JSON.parse(`[${text}]`) as [
+      number,
+      number,
+      StoredRow,
+    ][]) {
+      rows.set(names[index]!, { version: versions.subarray(start, end), bytes, summarizer, summary, isFragment });
       start = end;
     }
     return rows;
@@ -203,19 +215,21 @@ export class LocalIndex {
     return rows;
   }
 
-  #makeRow([name, owner, version, bytes, content]: CopyInfo, writes: IndexWrite[]): Row {
+  #makeRow([name, owner, version, bytes, content, isUnsynced]: CopyInfo, writes: IndexWrite[]): Row {
     const stored: StoredRow = [bytes, this.summarizer.id];
     const violation = this.catalog.hides(name) ? undefined : this.schema?.review(name, content);
     if (violation !== undefined) this.sink.error(violation);
     try {
-      const summary = this.#summarize(content, name);
+      const listed = isUnsynced ? this.catalog.fragmentSummary(name) : undefined;
+      const summary = listed ?? this.#summarize(content, name);
       if (summary !== undefined) stored.push(summary);
+      if (listed !== undefined) stored.push(true);
     } catch (cause) {
       stored[1] = 0;
       this.sink.error(cause);
     }
     if (owner !== undefined) writes.push([name, owner, version, JSON.stringify(stored)]);
-    return { version, bytes, summarizer: stored[1], summary: stored[2] };
+    return { version, bytes, summarizer: stored[1], summary: stored[2], isFragment: stored[3] };
   }
 
   get needsContent(): boolean {
@@ -238,9 +252,9 @@ export class LocalIndex {
   }
 
   #list(name: string, row: Row | undefined): void {
-    const { version = [], bytes = 0, summarizer = 0, summary: stored } = row ?? {};
+    const { version = [], bytes = 0, summarizer = 0, summary: stored, isFragment } = row ?? {};
     // The summary of another function could crash the code that renders it.
     const summary = summarizer === this.summarizer.id ? stored : undefined;
-    this.catalog.setCopy(name, row && { revision: hash(version), bytes, summary });
+    this.catalog.setCopy(name, row && { revision: hash(version), bytes, summary, isFragment });
   }
 }

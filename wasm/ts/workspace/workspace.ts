@@ -338,7 +338,10 @@ function facade<S, T>(
     names: () => catalog.names(),
     deletedNames: () => catalog.deletedNames(),
     has: (name) => catalog.live.has(name),
-    isStored: (name) => publisher.currentCatalog.copies.has(name) || (!publisher.status.closed && raw.isStored(name)),
+    isStored(name) {
+      const copy = publisher.currentCatalog.copies.get(name);
+      return copy === undefined ? !publisher.status.closed && raw.isStored(name) : !copy.isFragment;
+    },
     summaries: () => publisher.currentCatalog.summaries() as ReadonlyMap<string, T>,
     revision: (name) => catalog.copies.get(name)?.revision.toString(36),
     read: (name: string, options?: Pick<OpenOptions, "waitForDownload">) =>

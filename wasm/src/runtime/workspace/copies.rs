@@ -37,16 +37,17 @@ impl Workspace {
         if let Some(document) = self.client.document(name) {
             return Ok(read(&document.doc.borrow()));
         }
-        Ok(read(&self.load_copy(name).await?.1.doc))
+        Ok(read(&self.load_copy(name).await?.2.doc))
     }
 
-    async fn load_copy(&self, name: &DocumentName) -> Result<(Owner, Loaded), Failure> {
+    async fn load_copy(&self, name: &DocumentName) -> Result<(Owner, Acks, Loaded), Failure> {
         let client = &self.client;
-        let (owner, mut copy) = if self.is_stored() {
+        let (acks, owner, mut copy) = if self.is_stored() {
             let (copy, _) = client.read_own_copy(name).await?;
-            (copy.owner, copy.records)
+            (copy.acks(), copy.owner, copy.records)
         } else {
-            (None, client.read_memory(name).records)
+            let copy = client.read_memory(name);
+            (copy.acks(), None, copy.records)
         };
         let stashed = stashing::visible(client, self.user.borrow().as_deref());
         let own = stashed.iter().filter(|it| it.name == *name);
@@ -54,7 +55,11 @@ impl Workspace {
             own.filter_map(stash::Changes::record)
                 .map(|it| (it.0, it.1)),
         );
-        Ok((owner, loading::load(READER, &copy.records, &copy.version)?))
+        Ok((
+            owner,
+            acks,
+            loading::load(READER, &copy.records, &copy.version)?,
+        ))
     }
 
     /// The names of all documents that have a snapshot from before their expiry, also outside the prefix. Names may repeat.
@@ -167,7 +172,7 @@ impl Workspace {
             document.commit();
             return Ok(self.describe_open(&document, with_content));
         }
-        let (owner, loaded) = self.load_copy(name).await?;
+        let (owner, acks, loaded) = self.load_copy(name).await?;
         encryption::check(&self.client, name, loaded.format)?;
         if let Some(mut failure) = corrupt(&loaded.damaged).map(Failure::from) {
             failure.message = format!("\"{name}\": {}", failure.message);
@@ -177,7 +182,8 @@ impl Workspace {
             CopyId::new(owner.as_deref(), name),
             loaded.merged.values().sum(),
         );
-        Ok(self.describe(&id, bytes, &loaded.doc, with_content))
+        let info = self.describe(&id, bytes, &loaded.doc, with_content);
+        Ok(info.inspect(|it| it.set(5, acks.relay.is_empty().into())))
     }
 
     fn describe_open(&self, document: &Document, with_content: bool) -> Option<Array> {
@@ -188,7 +194,7 @@ impl Workspace {
         if let Some(info) = info.as_ref().filter(|_| !document.persistent.get()) {
             info.set(1, JsValue::UNDEFINED);
         }
-        info
+        info.inspect(|it| it.set(5, (!document.progress().is_loaded).into()))
     }
 
     pub(super) fn describe(
