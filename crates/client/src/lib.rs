@@ -1,3 +1,5 @@
+// The first definition of a link wins. The README's is relative, which works on crates.io but not on docs.rs.
+#![doc = concat!("[guide]: ", env!("CARGO_PKG_REPOSITORY"), "/blob/HEAD/docs/guides/rust-client.md")]
 #![doc = include_str!("../README.md")]
 
 mod api;
