@@ -1,4 +1,4 @@
-# Builds every release artifact and, for a tag, attaches them to a draft release. It publishes to no registry.
+# Builds every release artifact. For a tag, it also tests and publishes them. See docs/internals/releasing.md.
 name: Release
 
 on:
@@ -14,13 +14,23 @@ env:
   RUSTUP_TOOLCHAIN: "1.100.1"
 
 jobs:
+  check:
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - name: Check the owner's names and the tag
+        if: github.event_name == 'push'
+        run: cargo xtask publish check
+
   binaries:
+    needs: check
     strategy:
       matrix:
         include:
           - { os: ubuntu-24.04, target: x86_64-unknown-linux-gnu }
           - { os: ubuntu-24.04-arm, target: aarch64-unknown-linux-gnu }
-          - { os: macos-latest, target: x86_64-apple-darwin }
+          - { os: macos-15-intel, target: x86_64-apple-darwin }
           - { os: macos-latest, target: aarch64-apple-darwin }
           - { os: windows-latest, target: x86_64-pc-windows-msvc }
     runs-on: ${{ matrix.os }}
@@ -50,6 +60,13 @@ jobs:
               exit 1
             fi
           done
+      - name: Start the programs
+        shell: bash
+        run: |
+          "$PROGRAMS/driftwood" --version
+          "$PROGRAMS/driftwood-relay" --listen 127.0.0.1:4455 --data "$RUNNER_TEMP/data" &
+          curl --fail --retry 30 --retry-delay 1 --retry-all-errors http://127.0.0.1:4455/readyz
+          kill $!
       - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.target }}
@@ -67,9 +84,6 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 26
-      - name: Check that the tag matches the version
-        if: github.ref_type == 'tag'
-        run: test "$GITHUB_REF_NAME" = "v$(jq -r .version wasm/package.json)"
       - uses: actions/download-artifact@v8
         with:
           pattern: "*-*-*"
@@ -80,21 +94,76 @@ jobs:
           name: dist
           path: target/dist
 
+  # A run that was started by hand skips this job, and therefore all that follow.
   tests:
-    if: github.ref_type == 'tag'
+    if: github.event_name == 'push'
+    needs: check
     uses: ./.github/workflows/full.yml
 
   draft:
-    if: github.ref_type == 'tag'
     needs: [packages, tests]
     runs-on: ubuntu-latest
     permissions:
+      attestations: write
       contents: write
+      id-token: write
     steps:
       - uses: actions/download-artifact@v8
         with:
           name: dist
           path: dist
-      - run: gh release create "$GITHUB_REF_NAME" dist/* --draft --verify-tag --repo "$GITHUB_REPOSITORY"
+      - uses: actions/attest-build-provenance@v3
+        with:
+          subject-checksums: dist/SHA256SUMS
+      - run: |
+          gh release create "$GITHUB_REF_NAME" dist/* --draft --verify-tag --repo "$GITHUB_REPOSITORY" \
+            --prerelease=${{ contains(github.ref_name, '-') }} \
+            --notes "See the [changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
+        env:
+          GH_TOKEN: ${{ github.token }}
+
+  # Both publishing jobs resume when they are run again. They build xtask first, so that no build script sees a registry's token.
+  npm:
+    needs: draft
+    runs-on: ubuntu-latest
+    environment: release
+    permissions:
+      contents: read
+      id-token: write
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+          registry-url: https://registry.npmjs.org
+      - run: cargo build --locked --package xtask
+      - uses: actions/download-artifact@v8
+        with:
+          name: dist
+          path: target/dist
+      - run: target/debug/xtask publish npm --provenance
+        env:
+          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
+
+  crates:
+    needs: draft
+    runs-on: ubuntu-latest
+    environment: release
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo build --locked --package xtask
+      - run: target/debug/xtask publish crates
+        env:
+          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
+
+  release:
+    needs: [npm, crates]
+    runs-on: ubuntu-latest
+    permissions:
+      contents: write
+    steps:
+      - run: gh release edit "$GITHUB_REF_NAME" --draft=false --repo "$GITHUB_REPOSITORY"
         env:
           GH_TOKEN: ${{ github.token }}

@@ -76,7 +76,10 @@ await test(
 function launcher() {
   const folder = scratch();
   cpSync(join(root, "tools/packaging/relay"), folder, { recursive: true });
-  const platform = join(folder, "node_modules", `driftwood-relay-${process.platform}-${process.arch}`);
+  const name = `driftwood-relay-${process.platform}-${process.arch}`;
+  const manifest = { type: "module", optionalDependencies: { [name]: "*" } };
+  writeFileSync(join(folder, "package.json"), JSON.stringify(manifest));
+  const platform = join(folder, "node_modules", name);
   mkdirSync(platform, { recursive: true });
   symlinkSync(program, join(platform, "driftwood-relay"));
   return [process.execPath, join(folder, "launcher.js"), "--listen", "127.0.0.1:0", "--data", scratch()];

@@ -12,6 +12,7 @@ const manifest = (folder: string): Record<string, unknown> =>
 test("a Vite + React + TypeScript app builds and syncs", async ({ project, browser }) => {
   project.copy("tests/e2e/fixtures/react-app");
   await project.run('npm install "$DIST"/*.tgz');
+  expect(project.read("node_modules/driftwood-sync/dist/THIRD-PARTY.txt")).toMatch(/^lz4_flex \d/m);
   const relay = await project.start("npx driftwood-relay --listen 127.0.0.1:0");
   await checkReactApp(project, browser, relay.url);
 });
@@ -25,7 +26,12 @@ test("the relay launcher forwards signals and exit codes, and names a missing bi
   relay.signal("SIGTERM");
   expect(await relay.exitCode).toBe(0);
 
-  const name = `driftwood-relay-${process.platform}-${process.arch}`;
+  const names = Object.keys(manifest(join(project.folder, "node_modules/driftwood-relay"))["optionalDependencies"]!);
+  const name = names.find((it) => it.endsWith(`driftwood-relay-${process.platform}-${process.arch}`))!;
+  const notices = project.read(`node_modules/${name}/THIRD-PARTY.txt`);
+  expect(notices).toMatch(/^tokio \d/m);
+  // Neither a library of the CLI nor one of the tests is in the relay.
+  expect(notices).not.toMatch(/^(ratatui|proptest) \d/m);
   rmSync(join(project.folder, "node_modules", name), { recursive: true });
   await expect(project.run("npx driftwood-relay")).rejects.toThrow(`${name} is not installed`);
 });
@@ -48,6 +54,7 @@ test("the archive holds both programs, and every file has a checksum", async ({ 
     expect(await project.run(`./${program} --version`)).toContain(manifest(repository)["version"]);
   }
   expect(project.read("LICENSE")).toContain("MIT");
+  for (const crate of ["ring", "sled", "ratatui"]) expect(project.read("THIRD-PARTY.txt")).toContain(`\n${crate} `);
 });
 
 test("npm pack fails rather than pack a package without code", async ({ project }) => {

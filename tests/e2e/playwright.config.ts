@@ -29,6 +29,7 @@ export default defineConfig({
       ],
     },
     { name: "hosts", testMatch: "hosts.spec.ts" },
+    { name: "rehearsal", testMatch: "rehearsal.spec.ts", timeout: 20 * MINUTE_MS },
     { name: "git-install", testMatch: "git-install.spec.ts", timeout: 60 * MINUTE_MS },
   ],
 });

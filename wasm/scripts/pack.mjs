@@ -5,6 +5,7 @@ import { copyFile, readdir, readFile, rm, stat, writeFile } from "node:fs/promis
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 import { build } from "rolldown";
+import { rustNotices } from "../../tools/packaging/notices.js";
 import { decodeShortStrings } from "./decode-short-strings.mjs";
 import { guardGlue } from "./guard-glue.mjs";
 import { shortenImports } from "./shorten-imports.mjs";
@@ -89,6 +90,6 @@ for (const { fileName, code } of [...output, ...standalone.flatMap((it) => it.ou
 // The licences of bundled packages require their notices to ship with them.
 const notices = [["diff", "diff/package.json"], ["@noble/ciphers", "@noble/ciphers/chacha.js"], ["@noble/hashes", "@noble/hashes/sha2.js"]].map(async ([name, file]) =>
   `This package bundles part of the npm package "${name}".\n\n${await readFile(new URL("LICENSE", import.meta.resolve(file)), "utf8")}`);
-await writeFile(at("dist/THIRD-PARTY.txt"), (await Promise.all(notices)).join("\n\n"));
+await writeFile(at("dist/THIRD-PARTY.txt"), [...(await Promise.all(notices)), rustNotices("wasm32-unknown-unknown", ["driftwood-wasm"])].join("\n\n"));
 const size = gzipSync(await readFile(at("dist/core.wasm")), { level: 9 }).length;
 console.log(`driftwood-sync: core.wasm is ${(size / 1024).toFixed(1)} KiB gzipped`);

@@ -1,13 +1,11 @@
 #!/usr/bin/env node
 // Runs the relay binary from this platform's optional dependency, passing on arguments, signals and the exit status.
 import { spawn } from "node:child_process";
-import { createRequire } from "node:module";
 import { constants } from "node:os";
 import { isatty } from "node:tty";
+import { findBinary } from "./binary.js";
 
-const require = createRequire(import.meta.url);
 const windows = process.platform === "win32";
-const platform = `${process.platform}-${process.arch}`;
 
 /** @type {(message: string) => never} */
 const fail = (message) => {
@@ -15,25 +13,13 @@ const fail = (message) => {
   process.exit(1);
 };
 
-/** @returns {string} */
-function findBinary() {
-  const name = `driftwood-relay-${platform}`;
-  try {
-    return require.resolve(`${name}/driftwood-relay${windows ? ".exe" : ""}`);
-  } catch {
-    /** @type {{ name: string, optionalDependencies?: Record<string, string> }} */
-    const manifest = require("./package.json");
-    if (!manifest.optionalDependencies?.[name])
-      fail(`no prebuilt binary for ${platform}; build the driftwood-relay crate with Cargo`);
-    const libc =
-      process.platform === "linux"
-        ? " It needs glibc; on Alpine Linux, build the driftwood-relay crate with Cargo."
-        : "";
-    fail(`the optional dependency ${name} is not installed. Install it, or reinstall without --omit=optional.${libc}`);
-  }
+/** @type {string} */
+let binary;
+try {
+  binary = findBinary();
+} catch (error) {
+  fail(/** @type {Error} */ (error).message);
 }
-
-const binary = findBinary();
 // Node resets the SIGHUP that `nohup` ignores, so only the redirected output shows `nohup`. The relay must ignore the signal
 // itself, because a shell sends it to the whole process group.
 const outlivesTerminal = !isatty(1) && !isatty(2);

@@ -1,8 +1,9 @@
 //! `cargo xtask dist`: builds the release artifacts into `target/dist`. It publishes nothing.
 
-mod npm;
+pub(crate) mod npm;
 mod platform;
 
+use crate::owner::Owner;
 use crate::workspace::Workspace;
 use crate::{build, process, setup};
 use anyhow::{Context, Result, ensure};
@@ -13,9 +14,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 const PROGRAMS: [&str; 2] = ["driftwood", "driftwood-relay"];
-const CRATES: [&str; 8] = [
+/// The published crates, each after its dependencies.
+pub(crate) const CRATES: [&str; 8] = [
     "driftwood-crdt",
     "driftwood-sync",
     "driftwood-client-core",
@@ -63,6 +65,7 @@ impl Binaries {
 
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let started = Instant::now();
+    let owner = Owner::read(workspace)?;
     let package = || setup::run(workspace).and_then(|()| build::package(workspace));
     let binaries = if let Some(folder) = &args.prebuilt {
         let binaries = prebuilt(folder)?;
@@ -75,7 +78,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         process::together(|| compile(workspace, platforms, args), package)?
     };
     let out = workspace.path("target/dist");
-    pack_npm(workspace, &binaries, &out)?;
+    npm::pack(workspace, &owner, &binaries, &out)?;
     if !args.npm {
         for binaries in &binaries {
             archive(workspace, binaries, &out)?;
@@ -96,10 +99,37 @@ pub(crate) fn test_folder(workspace: &Workspace) -> PathBuf {
 
 /// Packs the release artifacts for testing, from the debug programs and the npm package that earlier test steps built.
 pub(crate) fn for_tests(workspace: &Workspace) -> Result<()> {
+    let out = test_folder(workspace);
+    let binaries = [debug_binaries(workspace, &PROGRAMS)?];
+    npm::pack(workspace, &Owner::read(workspace)?, &binaries, &out)?;
+    archive(workspace, &binaries[0], &out)?;
+    crates(workspace, &out, &["--no-verify"])?;
+    checksums(&out)
+}
+
+/// Packs the npm tarballs of a whole release for a local registry. This machine's platform gets the debug relay, and the
+/// others get an empty file.
+pub(crate) fn for_rehearsal(workspace: &Workspace, owner: &Owner, out: &Path) -> Result<()> {
+    ensure!(!out.exists(), "{} exists; name a new folder", out.display());
+    let host = debug_binaries(workspace, &["driftwood-relay"])?;
+    let empty = tempfile::tempdir().context("cannot create a temporary folder")?;
+    let mut all = Vec::new();
+    for platform in Platform::released()? {
+        if platform.triple != host.platform.triple {
+            let folder = empty.path().to_owned();
+            fs::write(folder.join(platform.executable("driftwood-relay")), "")?;
+            all.push(Binaries { platform, folder });
+        }
+    }
+    all.push(host);
+    npm::pack(workspace, owner, &all, out)
+}
+
+fn debug_binaries(workspace: &Workspace, programs: &[&str]) -> Result<Binaries> {
     let platform = Platform::host(workspace)?;
     let folder = workspace.cache().join("stripped");
     recreate(&folder)?;
-    for program in PROGRAMS {
+    for program in programs {
         let file = folder.join(platform.executable(program));
         copy(&workspace.bin(program), &file)?;
         // Stripping symbols is optional: it only makes the programs faster to compress.
@@ -107,12 +137,7 @@ pub(crate) fn for_tests(workspace: &Workspace) -> Result<()> {
             process::run(workspace.command("strip").arg(file))?;
         }
     }
-    let out = test_folder(workspace);
-    let binaries = [Binaries { platform, folder }];
-    pack_npm(workspace, &binaries, &out)?;
-    archive(workspace, &binaries[0], &out)?;
-    crates(workspace, &out, &["--no-verify"])?;
-    checksums(&out)
+    Ok(Binaries { platform, folder })
 }
 
 fn platforms(workspace: &Workspace, targets: &[String]) -> Result<Vec<Platform>> {
@@ -167,18 +192,14 @@ fn prebuilt(parent: &Path) -> Result<Vec<Binaries>> {
     Ok(binaries)
 }
 
-fn pack_npm(workspace: &Workspace, binaries: &[Binaries], out: &Path) -> Result<()> {
-    recreate(out)?;
-    npm::pack_client(workspace, out)?;
-    npm::pack_relay(workspace, binaries, out)
-}
-
 fn archive(workspace: &Workspace, binaries: &Binaries, out: &Path) -> Result<()> {
     let name = format!("driftwood-{VERSION}-{}", binaries.platform.triple);
     let folder = stage(workspace, &name)?;
     for program in PROGRAMS {
         binaries.copy(program, &folder)?;
     }
+    let packages = ["driftwood-cli", "driftwood-relay"];
+    notices(workspace, &binaries.platform, &packages, &folder)?;
     // The archive's path is relative because GNU tar reads a Windows drive letter as a host name.
     let mut tar = workspace.command("tar");
     tar.current_dir(out)
@@ -225,6 +246,19 @@ fn stage(workspace: &Workspace, name: &str) -> Result<PathBuf> {
     Ok(folder)
 }
 
+/// Writes the licence notices of the crates that `packages` contain to `THIRD-PARTY.txt` in `folder`.
+fn notices(
+    workspace: &Workspace,
+    platform: &Platform,
+    packages: &[&str],
+    folder: &Path,
+) -> Result<()> {
+    let mut node = workspace.command("node");
+    node.arg("tools/packaging/notices.js")
+        .arg(folder.join("THIRD-PARTY.txt"));
+    process::run(node.arg(platform.triple).args(packages))
+}
+
 fn file_names(folder: &Path) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in
@@ -242,6 +276,19 @@ fn recreate(folder: &Path) -> Result<()> {
             .with_context(|| format!("cannot remove {}", folder.display()))?;
     }
     fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))
+}
+
+fn copy_folder(from: &Path, to: &Path) -> Result<()> {
+    recreate(to)?;
+    for name in file_names(from)? {
+        let (from, to) = (from.join(&name), to.join(&name));
+        if from.is_dir() {
+            copy_folder(&from, &to)?;
+        } else {
+            copy(&from, &to)?;
+        }
+    }
+    Ok(())
 }
 
 fn copy(from: &Path, to: &Path) -> Result<()> {

@@ -19,8 +19,10 @@ mod mutants;
 mod native;
 mod normalise;
 mod order;
+mod owner;
 mod process;
 mod program;
+mod publish;
 mod rustflags;
 mod schedules;
 mod servers;
@@ -66,6 +68,9 @@ enum Command {
     Docs(docs::Args),
     /// Build the release artifacts into target/dist: npm tarballs, archives, crates and checksums
     Dist(dist::Args),
+    /// Upload a release to npm or crates.io, or check that it can be uploaded
+    #[command(subcommand)]
+    Publish(publish::Command),
     /// Run the Rust tests, the package's tests and a few browser tests; --gate and --full run more
     Test(test::Args),
     /// Run all CI checks; the same as `test --gate`
@@ -102,6 +107,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Cluster(args) => cluster::run(&workspace, &args),
         Command::Docs(args) => docs::run(&workspace, &args),
         Command::Dist(args) => dist::run(&workspace, &args),
+        Command::Publish(command) => publish::run(&workspace, command),
         Command::Test(args) => test::run(&workspace, &args),
         Command::Ci(mut args) => {
             args.gate = true;

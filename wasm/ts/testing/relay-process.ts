@@ -20,21 +20,20 @@ function findProgram(): string {
     if (existsSync(named)) return resolve(named);
     throw new DriftwoodError("RELAY_MISSING", `DRIFTWOOD_RELAY_BIN names ${named}, which does not exist`);
   }
-  const name = `driftwood-relay-${process.platform}-${process.arch}`;
-  let remedy = "run `npm install --save-dev driftwood-relay`";
+  let remedy = "Run `npm install --save-dev driftwood-relay`.";
   // A strict package manager shows each package only its own dependencies, so the search follows the app's.
   for (const from of [resolve("package.json"), import.meta.url]) {
+    let launcher: { findBinary(): string } | undefined;
     try {
-      const manifest = createRequire(from).resolve("driftwood-relay/package.json");
-      remedy = `install ${name}, which is an optional dependency of driftwood-relay`;
-      return createRequire(manifest).resolve(`${name}/driftwood-relay${process.platform === "win32" ? ".exe" : ""}`);
-    } catch {
-      // The error below names both remedies.
+      launcher = createRequire(from)("driftwood-relay/binary.js");
+      return launcher!.findBinary();
+    } catch (error) {
+      if (launcher) remedy = `driftwood-relay reports: ${(error as Error).message}`;
     }
   }
   throw new DriftwoodError(
     "RELAY_MISSING",
-    `the relay's program was not found; ${remedy}, or set DRIFTWOOD_RELAY_BIN to its path`,
+    `the relay's program was not found, and DRIFTWOOD_RELAY_BIN does not name its path. ${remedy}`,
   );
 }
 

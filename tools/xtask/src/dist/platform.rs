@@ -15,6 +15,15 @@ const SUPPORTED: [(&str, &str, &str); 7] = [
     ("aarch64-pc-windows-msvc", "win32", "arm64"),
 ];
 
+/// The targets that `release.yml` builds.
+const RELEASED: [&str; 5] = [
+    "x86_64-unknown-linux-gnu",
+    "aarch64-unknown-linux-gnu",
+    "x86_64-apple-darwin",
+    "aarch64-apple-darwin",
+    "x86_64-pc-windows-msvc",
+];
+
 pub(super) struct Platform {
     pub(super) triple: &'static str,
     pub(super) os: &'static str,
@@ -29,6 +38,10 @@ impl Platform {
             format!("unsupported release target {target}; expected one of {supported}")
         })?;
         Ok(Self { triple, os, cpu })
+    }
+
+    pub(super) fn released() -> Result<Vec<Self>> {
+        RELEASED.into_iter().map(Self::parse).collect()
     }
 
     pub(super) fn host(workspace: &Workspace) -> Result<Self> {
@@ -52,8 +65,9 @@ mod tests {
         let targets = workflow
             .lines()
             .filter_map(|line| line.split_once(", target: "));
-        let platforms =
-            targets.map(|(_, target)| Platform::parse(target.trim_end_matches(" }")).unwrap());
+        let targets: Vec<_> = targets.map(|(_, it)| it.trim_end_matches(" }")).collect();
+        assert_eq!(targets, RELEASED);
+        let platforms = Platform::released().unwrap().into_iter();
         let files: Vec<_> = platforms
             .map(|it| it.executable(&format!("{}-{}", it.os, it.cpu)))
             .collect();

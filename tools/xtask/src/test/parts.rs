@@ -35,7 +35,7 @@ const GROUPS: &[(&str, &[&str], u64)] = &[
     ("stories", &["stories"], 4),
     ("schedules", &["schedules"], 1),
     ("simulation", &["simulation"], 4),
-    ("install", &["released", "install", "hosts"], 1),
+    ("install", &["released", "install", "hosts", "rehearsal"], 1),
     ("git-install", &["git-install"], 1),
     ("bench", &["bench", "bench-cluster"], 1),
     ("bench-js", &["bench-js"], 1),

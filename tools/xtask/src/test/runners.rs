@@ -410,6 +410,11 @@ fn release_project(workspace: &Workspace, project: &str) -> Result<Command> {
     Ok(test)
 }
 
+pub(super) fn rehearsal(workspace: &Workspace) -> Result<()> {
+    let mut test = release_project(workspace, "rehearsal")?;
+    process::run(test.env("DRIFTWOOD_XTASK_BIN", workspace.bin("xtask")))
+}
+
 pub(super) fn git_install(workspace: &Workspace) -> Result<()> {
     let mut test = release_project(workspace, "git-install")?;
     // Keep compiled dependencies between runs, in a target folder separate from this checkout's.

@@ -427,6 +427,15 @@ pub(super) static STEPS: &[Step] = &[
         ..STEP
     },
     Step {
+        name: "rehearsal",
+        about: "publish the npm packages to a local registry, and build an app from there",
+        tier: Tier::Full,
+        needs: &["browser", "binaries", "package"],
+        run: runners::rehearsal,
+        suites: Some(tally::playwright),
+        ..STEP
+    },
+    Step {
         name: "git-install",
         about: "npm and Cargo installs of the last commit from a git URL",
         tier: Tier::Full,
