@@ -291,6 +291,11 @@ async fn paginated_listing_does_not_scan_all_documents() {
     }
     append(&*store, "plans", &author.write("x"));
     let relay = Relay::start(Arc::clone(&store) as Arc<dyn Store>).await;
+    // The catalog's first pass looks at every document, and ends with this one.
+    let feed = ask(&relay, "GET", "/api/changes?prefix=plans&wait=50", &[], "")
+        .await
+        .body;
+    assert_eq!(feed["changes"][0]["name"], "plans");
     store.told.store(0, Ordering::Relaxed);
     let mut next = "notes/117".to_owned();
     for first in ["notes/118", "notes/121"] {
