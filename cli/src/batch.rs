@@ -37,6 +37,10 @@ pub(crate) trait Store {
     fn had_refusal(&self, _: &DocumentName) -> bool {
         false
     }
+    /// See [`Transaction::is_revoked`].
+    fn is_revoked(&self, _: &DocumentName) -> bool {
+        false
+    }
     /// See [`Transaction::refill_id`].
     fn refill_id(&self) -> u64 {
         0
@@ -79,6 +83,10 @@ impl Store for DataFolder {
 
     fn had_refusal(&self, document: &DocumentName) -> bool {
         self.transaction.had_refusal(document).unwrap_or(false)
+    }
+
+    fn is_revoked(&self, document: &DocumentName) -> bool {
+        self.transaction.is_revoked(document).unwrap_or(false)
     }
 
     fn refill_id(&self) -> u64 {
@@ -152,6 +160,15 @@ impl Batch {
 
     pub(crate) fn had_refusal(&self, document: &DocumentName) -> bool {
         self.store.had_refusal(document)
+    }
+
+    /// Fails if a loss of access has removed the local copy of a document. Its empty content then says nothing about any file.
+    pub(crate) fn check_not_revoked(&self, document: &DocumentName) -> Result<()> {
+        anyhow::ensure!(
+            !self.store.is_revoked(document),
+            "the relay no longer lets this token read it; it stays as it is, and syncs again when the access returns (FORBIDDEN)"
+        );
+        Ok(())
     }
 
     /// Returns whether a document is empty because the relay has refused its first content.

@@ -255,6 +255,14 @@ impl Mirror {
             return Ok(pass.outcome);
         }
         log.begin_pass();
+        // Without the list of notes, every file would look deleted.
+        if log
+            .check(".", batch.check_not_revoked(&note::notebook()))
+            .is_none()
+        {
+            outbound.is_blocked = true;
+            return Ok(pass.outcome);
+        }
         for document in pass.purged {
             let entry = state.entries().get(document);
             if let Some(entry) = entry.filter(|_| self.reported_purges.insert(document.clone())) {

@@ -158,7 +158,7 @@ await test("recheck and disconnect reach a linked relay", async (t) => {
   t.diagnostic(`recheck took ${Date.now() - start} ms`);
   await near.write("plan", 2, key.admin);
   await ada.sees(2);
-  assert.deepEqual([bob.map.get("value"), ada.errors], [1, []]);
+  assert.deepEqual([bob.map.get("value"), ada.errors], [undefined, []]);
   await near.request("/api/revocations", key.admin, { action: "disconnect", prefix: "pl" });
   await ada.gets("UNAUTHENTICATED");
   await near.write("plan", 3, key.admin);

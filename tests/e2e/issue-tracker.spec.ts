@@ -313,7 +313,7 @@ test(
   },
 );
 
-test("a revocation holds back a guest's offline edits, until a new grant or until the guest discards them", async ({
+test("a revocation sets a guest's offline edits aside, until the guest retries or discards them", async ({
   signIn,
 }) => {
   const [ada, gil] = await Promise.all([signIn("ada"), signIn("gil")]);
@@ -323,6 +323,7 @@ test("a revocation holds back a guest's offline edits, until a new grant or unti
   await sharing.selectOption("Can edit");
   await gil.open("Order new ropes");
 
+  const refusal = gil.page.getByRole("group", { name: "Refused edits" });
   const typeDuringRevocation = async (text: string, inTitle: string): Promise<void> => {
     await gil.offlineSwitch.check();
     await gil.type(text);
@@ -331,14 +332,14 @@ test("a revocation holds back a guest's offline edits, until a new grant or unti
     await expect(sharing).toHaveValue("none");
     await gil.offlineSwitch.uncheck();
     await expect(gil.card("Order new ropes")).toHaveCount(0);
-    await expect(gil.status).toHaveText("1 refused");
+    await expect(refusal).toContainText("were not saved");
   };
 
-  const refusal = gil.page.getByRole("group", { name: "Refused edits" });
   await typeDuringRevocation("Forty metres.", " now");
-  await expect(refusal).toBeVisible();
   expect(await ada.text()).toBe("");
   await sharing.selectOption("Can edit");
+  await expect(gil.card("Order new ropes")).toBeVisible();
+  await refusal.getByRole("button", { name: "Try again" }).click();
   await expect.poll(() => ada.text()).toBe("Forty metres.");
   await expect(gil.status).toHaveText("Synced");
   await expect(ada.title).toHaveValue("Order new ropes now");

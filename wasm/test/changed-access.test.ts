@@ -1,14 +1,18 @@
 /** A user's rights change while a device holds documents. */
 import { expect, onTestFinished, test } from "vitest";
 
-import { type OpenOptions, type Workspace, workspace } from "driftwood-sync";
+import "driftwood-sync/attachments";
+import { type Doc, list, open, type OpenOptions, refused, unsent, type Workspace, workspace } from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
 
 import { temporaryFolder } from "./folders.js";
 import { tokenOf } from "./history-relay.js";
+import { proxyTo } from "./proxy.js";
 import { ruledRelay } from "./ruled-relay.js";
 
-const { device, issue, content } = await ruledRelay();
+const relay = await ruledRelay();
+const { device, issue, opened, content } = relay;
+const WITHOUT_ACCESS = tokenOf("ben", "write", { docs: [] });
 
 const stored = (): OpenOptions => ({ storage: fileStorage(temporaryFolder()) });
 
@@ -52,4 +56,99 @@ test("a reader who gets an editor's token while offline can edit at once", async
   await all.update([name], (it) => it.map("meta").set("state", "done"));
   all.offline(false);
   await all.synced();
+});
+
+const errorOf = (doc: Doc): Promise<unknown> => new Promise((resolve) => doc.on("error", resolve));
+
+test.each(["stored", "memory"])(
+  "a %s document closes when its access ends, and its unsent work can be retried",
+  async (kind) => {
+    const { name } = await issue();
+    const options = device("ben", kind === "stored" ? stored() : { storage: "memory" });
+    const ben = await opened(name, options);
+    ben.offline(true);
+    const write = ben.text("body").insert(0, "Unsent");
+    const [closing, saving] = [errorOf(ben), write.saved("relay").catch((error: unknown) => error)];
+    ben.setToken(WITHOUT_ACCESS);
+    ben.offline(false);
+    expect([await closing, await saving]).toMatchObject([{ code: "FORBIDDEN" }, { code: "FORBIDDEN" }]);
+    expect(ben.toJSON()).toEqual({});
+    expect(() => ben.text("body").insert(0, "Late")).toThrow(expect.objectContaining({ code: "CLOSED" }));
+
+    const [denied] = await refused({ ...options, token: WITHOUT_ACCESS });
+    expect(denied).toMatchObject({ name, code: "FORBIDDEN", applied: false });
+    expect(JSON.stringify(denied!.changes)).toMatch(/^(?!.*Ferry).*Unsent/);
+    await expect(denied!.retry()).rejects.toMatchObject({ code: "FORBIDDEN" });
+    await (await refused(options))[0]!.retry();
+    await expect.poll(() => content(name)).toEqual({ meta: { author: "ada", title: "Ferry" }, body: "Unsent" });
+  },
+);
+
+test("a denied prefix leaves only the refused work and its file, and both upload after a retry", async () => {
+  const prefix = "issues/denied/";
+  const [edited, other] = [await issue(prefix), await issue(prefix)];
+  const options = device("ben", stored());
+  const all = await started(prefix, options);
+  await all.synced();
+  all.offline(true);
+  const doc = await all.open(edited.name);
+  const file = await doc.attach(new Blob(["Pier 3"]));
+  doc.map("files").set("plan", file);
+  await doc.close();
+  await all.update([`${prefix}new`], (it) => it.map("meta").set("author", "ben"));
+  all.on("error", () => undefined);
+  all.setToken(WITHOUT_ACCESS);
+  all.offline(false);
+
+  // The relay has never accepted the new document, so it stays.
+  await expect.poll(() => list(options)).toEqual([`${prefix}new`]);
+  await expect
+    .poll(async () => (await all.refused()).map((it) => [it.name, it.applied]).toSorted())
+    .toEqual([
+      [edited.name, false],
+      [`${prefix}new`, true],
+    ]);
+  await expect(all.update([other.name], (it) => it.map("meta").set("state", "done"))).rejects.toMatchObject({
+    failed: [{ error: { code: "FORBIDDEN" } }],
+  });
+
+  all.setToken(tokenOf("ben"));
+  await (await all.refused()).find((it) => !it.applied)!.retry();
+  await all.synced();
+  expect([all.status.stored, await all.refused(), await unsent(options)]).toEqual([3, [], []]);
+  expect(await (await edited.attachment(file)).text()).toBe("Pier 3");
+});
+
+test("dropping the work of a revoked document deletes its unsent file", async () => {
+  const { name } = await issue();
+  const options = device("ben", stored());
+  const ben = await opened(name, options);
+  ben.offline(true);
+  ben.map("files").set("plan", await ben.attach(new Blob(["Pier 3"])));
+  ben.setToken(WITHOUT_ACCESS);
+  ben.offline(false);
+  await errorOf(ben);
+  await (await refused({ ...options, token: WITHOUT_ACCESS }))[0]!.drop();
+  expect([await list(options), await unsent(options)]).toEqual([[], []]);
+});
+
+test("an expired token, a guest and one denial among two relays remove nothing", async () => {
+  const { name } = await issue();
+  const options = device("ben", stored());
+  await (await open(name, options)).close();
+  // The second relay is a proxy that refuses connections.
+  const unreachable = await proxyTo(relay);
+  unreachable.goDown();
+  const ways: OpenOptions[] = [
+    { token: tokenOf("ben", "write", { exp: 1 }) },
+    { token: undefined },
+    { token: WITHOUT_ACCESS, relay: [relay.url, unreachable.url] },
+  ];
+  for (const way of ways) {
+    const doc = await open(name, { ...options, ...way });
+    await errorOf(doc);
+    await doc.refused();
+    expect([doc.map("meta").get("title"), await list(options)]).toEqual(["Ferry", [name]]);
+    await doc.close();
+  }
 });

@@ -405,12 +405,12 @@ test("a refused commit's file is there for its retry", async () => {
 });
 
 describe("work that stays in the document", () => {
-  test.each(["read", "none"])("can be dropped after the user's right has become %s", async (right) => {
+  test("can be dropped after the user has become a reader", async () => {
     const ada = await issue();
     const ben = await opened(ada.name, device("ben", stored()));
     ben.offline(true);
     await commit(ben, () => ben.text("body").insert(0, "Unsent"));
-    ben.setToken(right === "read" ? tokenOf("ben", right) : tokenOf("ben", "write", { docs: [] }));
+    ben.setToken(tokenOf("ben", "read"));
     ben.offline(false);
     const entry = await onlyEntry(ben);
     const changes = [
@@ -424,21 +424,20 @@ describe("work that stays in the document", () => {
     const kept = await onlyEntry(ben);
     expect([kept, ben.text("body").toString()]).toMatchObject([{ applied: false, changes }, ""]);
     await kept.drop();
-    if (right === "none") ben.setToken(tokenOf("ben"));
     await ben.synced();
     expect([await ben.refused(), ben.status.unsaved, ben.toJSON()]).toEqual([[], 0, ada.toJSON()]);
   });
 
   test.each(["dropped", "uploaded"])(
-    "of a closed document leaves the list when it is %s after a loss of access",
+    "of a closed document leaves the list when it is %s after a loss of the right to write",
     async (end) => {
-      const [ada, other] = [await issue(), await issue()];
+      const ada = await issue();
       const options = device("ben", stored());
       const all = await issues(options);
       await all.read(ada.name);
       all.offline(true);
       await all.update([ada.name], (doc) => doc.text("body").insert(0, "Unsent"));
-      all.setToken(tokenOf("ben", "write", { docs: [{ name: other.name, right: "write" }] }));
+      all.setToken(tokenOf("ben", "read"));
       all.offline(false);
       const entry = await onlyEntry(all);
       expect(entry).toMatchObject({ name: ada.name, code: "FORBIDDEN", applied: true });

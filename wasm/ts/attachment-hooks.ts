@@ -13,6 +13,8 @@ export interface AttachmentHooks {
   ) => WorkspaceAttachments;
   /** A client can reach a relay, or has found that the relay has lost data. */
   upload?: (client: RawClient, hasLostData: boolean, late?: LateReferences) => void;
+  /** Refused work was written again. Its files are those whose hashes `changes` contains. */
+  retried?: (client: RawClient, document: string, changes: string) => Promise<void> | undefined;
   /** The documents with unsent attachments in memory. The WebAssembly module lists and removes the stored ones. */
   unsent?: (setup: Setup) => Promise<string[]>;
   /** Waits for the files that are being copied between documents. */

@@ -139,7 +139,7 @@ export class DocumentFace implements Doc {
   #evicted(reason: DriftwoodError): void {
     this.#session.closed = true;
     this.#session.isDestroyed ||= reason.code === "DESTROYED";
-    if (reason.code === "DESTROYED") void this.#session.attachments?.removed();
+    if (reason.code === "DESTROYED" || reason.code === "FORBIDDEN") void this.#session.attachments?.removed(reason.code === "FORBIDDEN");
     this.report(reason);
     this.#statusMoved();
   }

@@ -1,4 +1,5 @@
 /** The work that relays have refused: its entries, and who is told when they change. */
+import { attachmentHooks } from "./attachment-hooks.js";
 import { checkedFunction } from "./check.js";
 import type { RawClient, RawRefused } from "./core.js";
 import { Listeners } from "./emitter.js";
@@ -52,7 +53,10 @@ export interface Refused {
   readonly action: "edit" | "delete" | "restore";
   /** Whether the work is still in the document, because its refusal may end. The client then retries it by itself. */
   readonly applied: boolean;
-  /** Writes the changes as a new edit, and removes the entry. Applied work is uploaded again at once. */
+  /**
+   * Writes the changes as a new edit, and removes the entry. Applied work is uploaded again at once. After a loss of access it downloads
+   * the document first, and rejects with `FORBIDDEN` or `OFFLINE` if that fails.
+   */
   readonly retry: () => Promise<void>;
   /** Removes the entry, and with it the work. It rejects as {@link setAside} does. */
   readonly drop: () => Promise<void>;
@@ -80,9 +84,22 @@ export function tellRefused(client: RawClient, name: string, entry: RawRefused |
   queueMicrotask(() => news.call({ client, name, entry }));
 }
 
+function stringsOf(value: unknown): string {
+  if (typeof value === "string") return value;
+  return typeof value === "object" && value !== null && !ArrayBuffer.isView(value)
+    ? Object.values(value).map(stringsOf).join()
+    : "";
+}
+
 function entryOf(raw: RawRefused, withClient: WithClient): Refused {
   const resolve = (action: 0 | 1 | 2) => (): Promise<void> =>
-    guardedAsync(() => withClient((client) => client.resolveRefused(raw.name, raw.id, action)));
+    guardedAsync(() =>
+      withClient(async (client) => {
+        await client.resolveRefused(raw.name, raw.id, action);
+        // Nothing else looks at the references of a closed document.
+        if (action === 0 && !raw.applied) await attachmentHooks.retried?.(client, raw.name, stringsOf(raw.changes));
+      }),
+    );
   const changes = raw.changes.filter(
     (change) => !isHiddenRoot(change.path[0] ?? ("key" in change ? change.key : undefined)),
   );

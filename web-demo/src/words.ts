@@ -107,7 +107,7 @@ export function relayTrouble(error: unknown): Trouble {
     case "FORBIDDEN":
       return {
         title: "The relay does not let you change this notebook, or not read it",
-        advice: "Changes stay on this device. Another token may help.",
+        advice: "Unsent changes stay on this device. Another token may help.",
       };
     case "PURGED":
       return {

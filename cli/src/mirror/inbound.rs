@@ -408,6 +408,7 @@ impl Inbound<'_, '_> {
         bytes: &[u8],
     ) -> Result<Synced> {
         self.batch.check_alias(document, &entry.path)?;
+        self.batch.check_not_revoked(document)?;
         self.pass.check_not_purged(document)?;
         if self.batch.is_discarded(document) {
             ensure!(
@@ -599,6 +600,7 @@ impl Inbound<'_, '_> {
             return Ok(None);
         }
         self.pass.check_not_purged(&document)?;
+        self.batch.check_not_revoked(&document)?;
         let doc = self.batch.load(&document)?;
         ensure!(
             !doc.version().is_empty(),
@@ -674,6 +676,7 @@ impl Inbound<'_, '_> {
         self.batch.check_name(&document)?;
         self.batch.check_alias(&document, name)?;
         self.pass.check_not_purged(&document)?;
+        self.batch.check_not_revoked(&document)?;
         if matches!(self.pass.relay, Relay::None) {
             return Ok(Some(document));
         }
@@ -717,6 +720,7 @@ impl Inbound<'_, '_> {
         self.batch.check_name(&document)?;
         self.batch.check_alias(&document, path)?;
         self.pass.check_not_purged(&document)?;
+        self.batch.check_not_revoked(&document)?;
         let Some(reference) = self.attached(&document, path, saved)? else {
             return Ok(None);
         };

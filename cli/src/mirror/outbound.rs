@@ -122,8 +122,12 @@ impl Outbound {
                 continue;
             };
             if !entry.is_included_in(&version) {
+                let is_readable = log.check(&entry.path, batch.check_not_revoked(document));
                 // A refused file keeps its entry, so that only its next change is sent again.
-                if pass.relay.is_current(document) && !batch.is_refused(document) {
+                if is_readable.is_some()
+                    && pass.relay.is_current(document)
+                    && !batch.is_refused(document)
+                {
                     plan.outdated.push(document.clone());
                 }
                 continue;

@@ -139,6 +139,50 @@ fn replay_requires_access_only_to_its_note() {
     }
 }
 
+#[test]
+fn mirror_keeps_its_files_after_a_loss_of_access() {
+    let relay = Relay::start_with(settings);
+    let file = |name: &str| text(&relay.folder().join(name)).to_owned();
+    let (device, files, url, ca) = (Device::new(), Files::new(), relay.url(), file("cert"));
+    let access = ["--relay", &url, "--ca", &ca, "--token-file", &file("token")];
+    let mirror = [&["mirror", files.root(), "--once"][..], &access].concat();
+    let grant = |docs: &str| {
+        let args = [
+            "token",
+            "--key",
+            &file("key"),
+            "--sub",
+            "ben",
+            "--doc",
+            docs,
+        ];
+        std::fs::write(file("token"), relay_command(&args)).expect("written");
+    };
+    files.write("trip.md", "Boots\n");
+    grant("*:write");
+    device.run(&mirror);
+
+    // The first token may read only the list of notes.
+    for (docs, content) in [
+        ("notebook:write", "Boots\nMap\n"),
+        ("other:read", "Boots\nMap\nTent\n"),
+    ] {
+        grant(docs);
+        device
+            .command(&[&["sync"][..], &access].concat())
+            .output()
+            .expect("it runs");
+        files.write("trip.md", content);
+        assert!(device.fails(1, &mirror).contains("FORBIDDEN"));
+        assert_files(&files, &[("trip.md", content)]);
+    }
+
+    grant("*:write");
+    device.run(&mirror);
+    assert_files(&files, &[("trip.md", "Boots\nMap\nTent\n")]);
+    assert_eq!(device.body("trip"), "Boots\nMap\nTent\n");
+}
+
 /// The relay closes the connection because the replica ID belongs to another principal. The replay must reconnect under
 /// a new ID instead of continuing offline.
 #[test]

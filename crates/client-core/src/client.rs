@@ -518,6 +518,27 @@ impl Core {
         Some(status)
     }
 
+    /// Records that a document's copy was removed, because the user may no longer read it.
+    pub(crate) fn mark_revoked(&mut self, name: &DocumentName) {
+        self.session.revoked.insert(name.clone());
+    }
+
+    /// Undoes all calls of [`Self::mark_revoked`], because another user has signed in.
+    pub(crate) fn forget_revoked(&mut self) {
+        self.session.revoked = driftwood_crdt::ordered::BTreeSet::new();
+    }
+
+    /// See [`OutboxEntry::has_other_grants`].
+    pub(crate) fn has_other_grants(&self, name: &DocumentName) -> bool {
+        self.scheduler.has_other_grants(name)
+    }
+
+    /// Returns whether the relay's listing of an open workspace has a document.
+    pub(crate) fn is_listed(&self, name: &DocumentName) -> bool {
+        let found = self.workspaces.find(&self.session, name);
+        found.is_some_and(|(entry, _)| entry.is_listed())
+    }
+
     /// Returns whether the listing of an open workspace shows a document as purged. Its files must then not refill a relay.
     pub fn is_listed_as_purged(&self, name: &DocumentName) -> bool {
         let found = self.workspaces.find(&self.session, name);

@@ -48,6 +48,7 @@ mod repair;
 mod replacement;
 mod restart;
 mod retained;
+mod revocation;
 mod saving;
 mod set_aside;
 mod setup;
@@ -85,6 +86,7 @@ pub use self::refused::{RefusedWork, Selection};
 pub use self::removal::{Removal, RemovalKind};
 pub use self::restart::Restart;
 pub use self::retained::Process;
+use self::revocation::Revocations;
 pub(crate) use self::setup::hash_of;
 pub use self::setup::{Login, Setup, fingerprint};
 pub use self::tasks::Tasks;
@@ -121,6 +123,7 @@ pub struct Driver<S: Shell> {
     answers: Answers,
     probes: Probes,
     provenance: Provenance,
+    revocations: Revocations,
     /// The login that the client uses once a relay has accepted it.
     unverified: RefCell<Option<Login>>,
     /// The document and the refusal of each commit that was set aside since the client started.
@@ -166,6 +169,7 @@ impl<S: Shell> Driver<S> {
             answers: Answers::default(),
             probes: Probes::default(),
             provenance: Provenance::default(),
+            revocations: Revocations::default(),
             unverified: RefCell::default(),
             set_aside: RefCell::default(),
             unlisted_refusals: Cell::new(0),

@@ -118,6 +118,11 @@ impl Entry {
     }
 }
 
+/// Returns whether an encoded entry has the hash of an attachment.
+pub fn mentions(entry: &[u8], sha256: &str) -> bool {
+    !sha256.is_empty() && (entry.windows(sha256.len())).any(|it| it == sha256.as_bytes())
+}
+
 /// How a copy was rebuilt. With it, a client that had the old copy open rewrites its unstored commits in the same way. It holds no content.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -131,6 +136,8 @@ pub struct Plan {
     pub code: ErrorCode,
     /// An encoded [`Replay`](driftwood_crdt::Replay). It is empty if all unsent changes were set aside.
     pub replay: Vec<u8>,
+    /// Whether the copy was removed, because the user may no longer read the document. `refused` is then one of the relay's dots.
+    pub is_revocation: bool,
 }
 
 impl Plan {
@@ -144,6 +151,7 @@ impl Plan {
         out.u64_le(self.entry);
         out.varint(self.code.to_u16().into());
         out.bytes(&self.replay);
+        out.byte(self.is_revocation.into());
         out.into_vec()
     }
 
@@ -160,6 +168,7 @@ impl Plan {
             entry: input.u64_le()?,
             code: ErrorCode::from_u16(input.varint()? as u16),
             replay: input.bytes()?.to_vec(),
+            is_revocation: input.byte()? != 0,
         })
     }
 }

@@ -417,6 +417,10 @@ impl Scheduler {
         self.jobs.get(name).is_some_and(|job| job.handles > 0)
     }
 
+    pub(crate) fn has_other_grants(&self, name: &DocumentName) -> bool {
+        self.jobs.get(name).is_some_and(|job| job.has_other_grants)
+    }
+
     pub(crate) fn is_unloading(&self, name: &DocumentName) -> bool {
         self.jobs
             .get(name)

@@ -87,6 +87,8 @@ pub(crate) struct Session {
     pub(crate) changed: BTreeSet<DocumentName>,
     /// The documents with a relay's refusal. It can end without an output of the node, if another device uploads the same changes.
     pub(crate) refused: BTreeSet<DocumentName>,
+    /// The documents whose copy was removed for lack of access, until a relay grants that again.
+    pub(crate) revoked: BTreeSet<DocumentName>,
     /// Whether a relay may have gained room under a quota since the scheduler last looked.
     pub(crate) has_made_room: bool,
     /// Whether the empty prefix stands for all stored documents, and not only for those of a workspace.
@@ -121,6 +123,7 @@ impl Session {
             documents: BTreeMap::default(),
             changed: BTreeSet::default(),
             refused: BTreeSet::new(),
+            revoked: BTreeSet::new(),
             has_made_room: false,
             has_root_queries: false,
             sets_aside: false,

@@ -198,6 +198,7 @@ impl Workspaces {
     pub(crate) fn is_forbidden(&self, session: &Session, name: &DocumentName) -> bool {
         let found = self.find(session, name);
         found.is_some_and(|(entry, _)| entry.state() == DocumentState::Forbidden)
+            || session.revoked.contains(name)
     }
 
     pub(crate) fn advance(&mut self, session: &mut Session, scheduler: &mut Scheduler) {

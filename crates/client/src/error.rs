@@ -247,7 +247,7 @@ impl From<driver::Error<Self>> for Error {
         match error {
             E::NotDownloaded(name) | E::NoAnswer(name) => Self::NotFound(name),
             E::Expired(name) => Self::Discarded(name),
-            E::Forbidden(_) => Self::Protocol(ProtocolError {
+            E::Forbidden(_) | E::Revoked(_) => Self::Protocol(ProtocolError {
                 code: ErrorCode::Forbidden,
                 value: 0,
                 reporter: Reporter::Here,

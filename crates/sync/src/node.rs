@@ -510,6 +510,11 @@ impl Node {
             .max()
     }
 
+    /// Whether every connected relay denies reading an open document.
+    pub fn is_denied(&self, document: &DocumentName) -> bool {
+        uplink::is_denied(&self.cx, document)
+    }
+
     /// The bytes received and the estimated total, while the initial download from a relay runs.
     pub fn download_progress(&self, document: &DocumentName) -> Option<(u64, u64)> {
         let loading = uplink::relay_peers(&self.cx, document).filter(|it| it.target.is_some());

@@ -49,7 +49,7 @@ export function IssuePanel({ id, onClose }: { id: string; onClose: (focusId: str
   );
 }
 
-/** Keeps the document open only while the issue is listed, because a user who has lost access may drop the local copy. */
+/** Keeps the document open only while the issue is listed, because a loss of access closes it and removes the local copy. */
 function OpenIssue({ row }: { row: Row }): ReactNode {
   const doc = useDoc(
     () => documents.open<Issue, Person>(PREFIX + row.id, { presence: { name: user.name, colour: user.colour } }),

@@ -19,6 +19,8 @@ export const UPLOADED = "uploaded";
 export const CANCELLED = "cancelled";
 /** They stay on the device and count as unsent. */
 export const REFUSED = "refused";
+/** They leave the outbox, and become refused work. */
+export const SET_ASIDE = "set aside";
 /** They are lost, and nothing counts as unsent. */
 export const DROPPED = "dropped";
 /** The edit reaches the relay. The file is lost, so the note stays unsent. */
@@ -30,7 +32,7 @@ const PRESENCE = [KEPT, GONE, RETURNS, MAY_STAY, ANY];
 export const COLUMNS = {
   /** The content of the local copy. */
   copy: PRESENCE,
-  outbox: [UPLOADED, CANCELLED, REFUSED, DROPPED, FILE_LOST],
+  outbox: [UPLOADED, CANCELLED, REFUSED, SET_ASIDE, DROPPED, FILE_LOST],
   /** The workspace's names and its count of documents. */
   listing: PRESENCE,
   /** `deletedNames()`. */
@@ -47,7 +49,7 @@ export const COLUMNS = {
   /** How the workspace tells the app: not at all, in the `deleted` field of a change, or with an error that has this code. */
   event: ["none", "deleted", "DESTROYED", "ACCOUNT_CHANGED", "STORAGE_CLEARED"],
   /** The code with which the workspace rejects the calls in `REFUSED_CALLS`, also offline. */
-  refusal: ["none", "PURGED", "FORBIDDEN"],
+  refusal: ["none", "PURGED"],
   /** The versions on the relay. */
   history: [KEPT, GONE],
   /** The note's share of a quota. */
@@ -58,7 +60,6 @@ export const COLUMNS = {
 export const REFUSED_CALLS = {
   none: [],
   PURGED: ["writeNames", "restore", "recover", "delete", "discard"],
-  FORBIDDEN: ["writeNames"],
 };
 
 /** @typedef {keyof typeof COLUMNS} Column */
@@ -143,17 +144,17 @@ export const TABLE = {
     quota: GONE,
   },
   revoke: {
-    copy: KEPT,
-    outbox: REFUSED,
+    copy: GONE,
+    outbox: SET_ASIDE,
     listing: GONE,
     trash: GONE,
     summary: GONE,
-    view: KEPT,
-    journal: KEPT,
+    view: GONE,
+    journal: GONE,
     recovery: GONE,
-    attachments: KEPT,
+    attachments: GONE,
     event: "deleted",
-    refusal: "FORBIDDEN",
+    refusal: "none",
     history: KEPT,
     quota: KEPT,
   },

@@ -19,6 +19,7 @@ import {
   REFUSED,
   REFUSED_CALLS,
   RETURNS,
+  SET_ASIDE,
   TABLE,
   UNTOUCHED,
   UPLOADED,
@@ -94,6 +95,7 @@ const WAYS = {
   revoke: {
     "by a new token": {
       isRemote: true,
+      alsoReports: ["FORBIDDEN", "UPLOAD_FAILED"],
       interrupts: ["FORBIDDEN"],
       run: (scenario) => scenario.setToken(tokenFor({ [BYSTANDER]: "write" })),
     },
@@ -418,6 +420,7 @@ class Scenario {
         [FILE_LOST]: [true, false],
         [CANCELLED]: [false, false],
         [REFUSED]: [false, false],
+        [SET_ASIDE]: [false, false],
         [DROPPED]: [false, false],
       }[outbox];
       assert.deepEqual(

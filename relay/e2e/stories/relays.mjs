@@ -14,7 +14,7 @@ const key = signingKey();
 export function tokenFor(user, right, exp) {
   const docs = [
     { prefix: `notes/${user}/`, right: "write" },
-    ...(right === "none" ? [] : [{ prefix: "notes/shared/", right }]),
+    { prefix: "notes/shared/", right },
   ];
   return key.token({ sub: user, docs, ...(exp && { exp }) });
 }

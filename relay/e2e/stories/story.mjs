@@ -98,7 +98,8 @@ export function generate(seed) {
   function addFault(device) {
     const [op, relay, user] = [weighted(faults), below(relays), pick(USERS)];
     const isDisturbed = (/** @type {string} */ kind) => [...current.keys()].some((subject) => subject.startsWith(kind));
-    if (op === "right") begin(user, { op, user, right: pick(["read", "none"]) }, { op, user, right: "write" });
+    // Losing the right to read sets unsent writes aside, which the ledger does not follow. The simulation and the contract cover that.
+    if (op === "right") begin(user, { op, user, right: pick(["read"]) }, { op, user, right: "write" });
     else if (op === "quota") begin(op, { op, quota: pick(["bytes=20kB", "documents=2"]) }, { op, quota: "none" });
     else if (op === "killRelay" || op === "relayDiskFull")
       begin(store === "postgres" ? "relays" : `relay ${relay}`, { op, relay }, { op: ENDINGS[op], relay });

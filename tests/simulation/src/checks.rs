@@ -79,6 +79,10 @@ pub(crate) struct Monitor {
     /// Whether a relay has lost or purged data.
     pub(crate) has_loss: bool,
     removed: Vec<Removed>,
+    /// The users who have had no right to their workspace at some time.
+    pub(crate) has_lost_access: BTreeSet<User>,
+    /// The copies that were removed for lack of access.
+    revoked: BTreeSet<(usize, User, DocumentName)>,
     purges: BTreeMap<DocumentName, Purge>,
     /// The documents that a writer has merged since their last undo, redo or revert.
     repaired: BTreeSet<DocumentName>,
@@ -105,6 +109,8 @@ impl Monitor {
             may_have_unsent: BTreeSet::new(),
             has_loss: false,
             removed: Vec::new(),
+            has_lost_access: BTreeSet::new(),
+            revoked: BTreeSet::new(),
             purges: BTreeMap::new(),
             repaired: BTreeSet::new(),
             written: Vec::new(),

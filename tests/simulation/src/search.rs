@@ -95,6 +95,8 @@ pub struct Tally {
     pub replays: usize,
     /// A copy was evicted.
     pub evictions: usize,
+    /// A copy was removed for lack of access.
+    pub revocations: usize,
 }
 
 /// Plays a story and checks the promises. `prints_trace` prints each step and message.

@@ -132,6 +132,10 @@ pub(crate) enum Kind {
     PurgedButUnsent,
     /// A workspace lists a document to which the user has no access.
     RevokedButListed,
+    /// A device keeps the copy of such a document.
+    RevokedCopyStays,
+    /// A device has removed the copy of a user who has always had access.
+    RevokedWithoutCause,
     /// A bulk edit saw an existing document as empty.
     UpdatedAsEmpty,
     /// A document that the app has just opened lacks changes that the client had.
@@ -243,6 +247,8 @@ impl Violation {
             Kind::RemovedCopyReturns
             | Kind::RemovedCopyStays(_)
             | Kind::PurgedDocumentReturns
+            | Kind::RevokedCopyStays
+            | Kind::RevokedWithoutCause
             | Kind::RevokedButListed => Promise::RemovalsLast,
             Kind::NamedVersionChanged(_) => Promise::NamedVersionsStay,
             Kind::ErasedContentStays(_) => Promise::ErasedContentGoes,

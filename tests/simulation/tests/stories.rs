@@ -5,6 +5,7 @@
 //! | `DRIFTWOOD_STORIES` | the number of stories | 100 |
 //! | `DRIFTWOOD_SEED` | the seed of the first story; later ones count up from it | 1 |
 //! | `DRIFTWOOD_STEPS` | play only the steps with these numbers, separated by commas | all |
+//! | `DRIFTWOOD_WITH` | skip the stories whose printed form lacks this text, such as `right becomes None` | none |
 //! | `DRIFTWOOD_ENCRYPTED` | 1: encrypt every story, instead of every fifth; a replay needs it too | 0 |
 //! | `DRIFTWOOD_SHRINK` | 0: do not shrink a failing story | 1 |
 //! | `DRIFTWOOD_KEEP_GOING` | 1: list every failing seed, instead of stopping at the first | 0 |
@@ -65,7 +66,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 36] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 37] {
     let Tally {
         collections,
         loans,
@@ -103,6 +104,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 36] {
         refusals,
         replays,
         evictions,
+        revocations,
     } = *tally;
     [
         ("a collection of tombstones", collections > 0),
@@ -141,6 +143,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 36] {
         ("a refused commit", refusals > 0),
         ("a replayed commit", replays > 0),
         ("an eviction", evictions > 0),
+        ("a revoked copy", revocations > 0),
     ]
 }
 
@@ -160,7 +163,11 @@ fn random_stories_keep_the_promises() {
             if seed >= first + count {
                 return;
             }
-            let result = run(&story_of(seed), prints_trace());
+            let story = story_of(seed);
+            if env::var("DRIFTWOOD_WITH").is_ok_and(|it| !story.to_string().contains(&it)) {
+                continue;
+            }
+            let result = run(&story, prints_trace());
             for (event, _) in rare_events(&result.tally).iter().filter(|it| it.1) {
                 unreached.lock().unwrap().remove(event);
             }

@@ -251,6 +251,12 @@ impl From<driver::Error<Self>> for Failure {
                 let message = format!("this user has no write access to \"{name}\"");
                 return Self::new("FORBIDDEN", message);
             }
+            E::Revoked(name) => {
+                let message = format!(
+                    "\"{name}\" was closed and removed from this device, because this user may no longer read it; refused() lists any unsent changes"
+                );
+                return Self::new("FORBIDDEN", message);
+            }
             E::SetAside(code, message) => return Self::new(code.as_str(), message),
             E::NoRefusedWork(_) => (
                 "INVALID_ARGUMENT",

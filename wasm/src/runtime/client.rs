@@ -124,7 +124,7 @@ impl Client {
     }
 
     /// Drops the unstored copies that `is_removed` selects.
-    pub(super) fn forget_copies(&self, is_removed: &dyn Fn(&DocumentName, Option<&str>) -> bool) {
+    pub(crate) fn forget_copies(&self, is_removed: &dyn Fn(&DocumentName, Option<&str>) -> bool) {
         for copies in [&self.memory_copies, &self.expired] {
             (copies.borrow_mut()).retain(|name, copy| !is_removed(name, copy.owner.as_deref()));
         }

@@ -229,10 +229,11 @@ export class DocumentAttachments {
     this.#tracker.update();
   }
 
-  /** The document's local copy was destroyed or discarded. Stored attachments were deleted with it. */
-  async removed(): Promise<void> {
+  /** The document's local copy was destroyed, discarded or revoked. Stored attachments were deleted with it. */
+  async removed(keepsUnsent: boolean = false): Promise<void> {
     this.#isDestroyed = this.host.session.closed;
-    if (this.#uploader.table instanceof MemoryTable) await this.#store.delete(() => true);
+    if (this.#uploader.table instanceof MemoryTable)
+      await this.#store.delete((file) => !(keepsUnsent && isUnsent(file)));
     await this.#tracker.refresh();
   }
 

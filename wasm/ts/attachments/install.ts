@@ -12,6 +12,10 @@ export function installAttachments(): void {
   attachmentHooks.forDocument = (host) => new DocumentAttachments(host);
   attachmentHooks.upload = (client, hasLostData, late) =>
     late ? uploaderOf(client).queueAgain(...late) : uploaderOf(client).scan(hasLostData);
+  attachmentHooks.retried = (client, document, changes) => {
+    uploaderOf(client).queueAgain(document, changes, true);
+    return uploaderOf(client).requeuing;
+  };
   attachmentHooks.forWorkspace = (...parameters) => new WorkspaceAttachments(...parameters);
   attachmentHooks.unsent = async (setup) => {
     const outboxes = memoryTables(setup).map((table) => readOutbox(table, table.ownersVisibleTo(setup.login?.user)));

@@ -148,13 +148,15 @@ export class Uploader {
     this.#inBackground(() => this.update((queue) => queue.retryAll()));
   }
 
-  /** Queues the files of references that reach the relay late, because it may have freed them. */
-  queueAgain(document: string, hashes: string): void {
+  /** Queues the files of references that reach the relay late, because it may have freed them. `haveReturned` forgets their removal. */
+  queueAgain(document: string, hashes: string, haveReturned: boolean = false): void {
     const requeue = async (): Promise<void> => {
       const info = this.client.info();
       if (info === undefined) return;
       const store = new AttachmentStore(this.table, document, () => ownerOfClient(info));
-      if (![...(await store.files())].some(([sha256, file]) => hashes.includes(sha256) && !isUnsent(file))) return;
+      const files = [...(await store.files())].filter(([sha256]) => hashes.includes(sha256));
+      if (haveReturned) for (const [sha256] of files) await store.setReference(sha256, "present", destinationOf(info));
+      if (files.every(([, file]) => isUnsent(file))) return;
       await store.enqueueAll(destinationOf(info), hashes);
       await this.#listUnsent(false);
       await this.observers.get(document)?.refresh();

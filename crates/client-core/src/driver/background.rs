@@ -17,6 +17,7 @@ impl<S: Shell> Driver<S> {
         let client = self.retain();
         self.lifetime.has_unsent_files.set(false);
         client.on(HostEvent::UploadRound);
+        self.review_revocations();
         self.spawn(async move {
             let entries = client.outbox_entries(true).await;
             let mut open = BTreeMap::<_, (_, usize)>::new();

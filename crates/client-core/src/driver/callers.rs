@@ -52,7 +52,7 @@ impl<S: Shell> Driver<S> {
         }
     }
 
-    async fn may_have_foreign_grants(&self) -> bool {
+    pub(super) async fn may_have_foreign_grants(&self) -> bool {
         self.shell().has_other_grants().await.unwrap_or(true)
     }
 }

@@ -37,7 +37,13 @@ impl<S: Shell> Driver<S> {
                 let Some(document) = self.document(&document) else {
                     return;
                 };
-                if self.relay_of(link).is_none() && document.outdating_plan(&delta).is_some() {
+                // The content of a revoked copy returns with the access.
+                let is_outdated = || {
+                    document
+                        .outdating_plan(&delta)
+                        .is_some_and(|it| !it.is_revocation)
+                };
+                if self.relay_of(link).is_none() && is_outdated() {
                     document.merge_stored_soon();
                     return (self.core_mut()).refuse(ErrorCode::RULE_REFUSED.into(), None);
                 }
@@ -199,6 +205,9 @@ impl<S: Shell> Driver<S> {
                 | NodeEvent::Progress { document, .. }
                 | NodeEvent::Replication { document },
             ) => {
+                if self.node().access(document).is_some() {
+                    self.revocations.spared.borrow_mut().remove(document);
+                }
                 if let Some(document) = self.document(document) {
                     document.repair_soon();
                     document.emit(Event::Status);
@@ -245,6 +254,9 @@ impl<S: Shell> Driver<S> {
             return self.spawn(async move { _ = client.apply_removals().await });
         }
         if let Some(document) = document.as_ref().filter(|_| !is_between_tabs) {
+            if error.code == ErrorCode::Forbidden && document.on_forbidden(error) {
+                return;
+            }
             document.on_refusal(error, link.is_some(), impact);
         }
         match (impact, relay) {

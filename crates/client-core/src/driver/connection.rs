@@ -197,6 +197,11 @@ impl<S: Shell> Driver<S> {
         relays.iter().position(|it| it.link == Some(link))
     }
 
+    pub(super) fn has_all_relay_links(&self) -> bool {
+        let relays = self.connection.relays.borrow();
+        !relays.is_empty() && relays.iter().all(|it| it.link.is_some())
+    }
+
     /// Returns whether any link to a relay or a tab is open.
     pub fn has_links(&self) -> bool {
         !self.connection.links.borrow().is_empty()

@@ -15,6 +15,8 @@ pub enum Error<E> {
     UnrelatedRelay(String),
     /// The document's copy was removed from this device.
     Destroyed,
+    /// The user may no longer read the document, so its copy was removed from this device.
+    Revoked(DocumentName),
     /// All copies were removed from this device.
     Wiped,
     /// The document was closed.

@@ -215,6 +215,8 @@ pub enum Record<'a> {
     /// An encoded [entry of refused work](crate::refused::Entry) with its ID, or with `None` its deletion. It must become durable
     /// together with the deltas that are queued right after it.
     Refused(&'a DocumentName, u64, Option<&'a [u8]>),
+    /// The deletion of the attachments of a document that has neither a copy nor refused work.
+    NoFiles(&'a DocumentName),
     /// The time at which the app last used a document, for [`Storage::evict`].
     Used(&'a DocumentName, Time),
 }
@@ -487,6 +489,9 @@ pub trait Storage: Host {
     /// others and adds the new one, all or nothing. Every client that has the copy open must call [`Driver::on_copy_replaced`]
     /// before it stores to it again, and this one before this returns.
     ///
+    /// A [revocation](Plan::is_revocation) also deletes the journal, the expired copy, and the attachments that are neither unsent
+    /// nor [mentioned](crate::refused::mentions) by an entry.
+    ///
     /// Returns `false`, with nothing written, if the copy has changes that the plan does not know.
     async fn replace_copy(&self, copy: NewCopy) -> Result<bool, Self::Error> {
         Ok(false)
@@ -619,6 +624,8 @@ pub enum Stage {
     ClosingUnstored,
     /// It was edited without being opened, and the edits are durable.
     DraftStored,
+    /// Its copy was removed, because the user may no longer read it.
+    Revoked,
     /// It has stopped syncing.
     Detached,
 }

@@ -112,6 +112,7 @@ impl<S: Shell> Driver<S> {
             self.documents().iter().for_each(|it| it.commit());
             self.disconnect_relays();
             self.core_mut().reset_comparison();
+            self.core_mut().forget_revoked();
         }
         let (token, identity) = (
             Token(login.token.clone().into_bytes()),
@@ -129,6 +130,7 @@ impl<S: Shell> Driver<S> {
         if identity != before.identity() {
             self.emit_all(&Event::Identity(identity));
             self.store_grants();
+            self.revocations.spared.take();
             if !self.has_relay_link() {
                 self.core_mut().forget_access();
             }

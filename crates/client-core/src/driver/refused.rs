@@ -63,7 +63,7 @@ pub enum Selection<'a> {
 impl<S: Shell> Driver<S> {
     /// Lists the current user's refused work, oldest first. It needs no relay.
     pub async fn refused(&self, selection: Selection<'_>) -> Result<Vec<RefusedWork>, S::Error> {
-        while self.unlisted_refusals.get() > 0 {
+        while self.unlisted_refusals.get() > 0 || self.revocations.is_running.get() {
             self.next_event().await;
         }
         let mut all = Vec::<RefusedWork>::new();
@@ -92,8 +92,11 @@ impl<S: Shell> Driver<S> {
             document.retry(&entry, later)?;
             self.finish_change(name).await
         };
-        self.in_turn(async || self.with_document(name, retry).await)
-            .await
+        self.in_turn(async || {
+            self.prepare_retry(name, id).await?;
+            self.with_document(name, retry).await
+        })
+        .await
     }
 
     /// Runs the app's decisions about entries one at a time and in order, because a retry rewrites the later entries.
@@ -119,9 +122,25 @@ impl<S: Shell> Driver<S> {
             for id in ids {
                 self.set_entry(name, id, None);
             }
+            self.drop_orphaned_files(name).await?;
             self.finish_change(name).await
         })
         .await
+    }
+
+    /// Deletes the attachments that have outlasted their document's copy, once no entry needs them.
+    async fn drop_orphaned_files(&self, name: &DocumentName) -> Result<(), S::Error> {
+        let (shell, owner) = (self.shell(), self.setup.borrow().owner());
+        let is_unused = |it: Rc<S::Content>| it.is_background() && it.version().is_empty();
+        if shell.is_connected()
+            && self.entries(Selection::Name(name)).await?.is_empty()
+            && !shell.read(name, owner.clone()).await?.exists
+            && self.document(name).is_none_or(is_unused)
+        {
+            shell.store_record(owner, Record::NoFiles(name));
+            shell.on(HostEvent::UploadRound);
+        }
+        Ok(())
     }
 
     /// Takes the blocked work out of a document, so that its later edits can be uploaded. Returns the IDs of the new entries.
@@ -178,7 +197,7 @@ impl<S: Shell> Driver<S> {
         Ok(decoded.collect())
     }
 
-    async fn entry(&self, name: &DocumentName, id: u64) -> Result<Entry, S::Error> {
+    pub(super) async fn entry(&self, name: &DocumentName, id: u64) -> Result<Entry, S::Error> {
         let mut entries = self.entries(Selection::Name(name)).await?.into_iter();
         let found = entries.find(|it| it.1.id == id).map(|it| it.1);
         Ok(found.ok_or_else(|| Error::NoRefusedWork(name.clone()))?)
@@ -209,7 +228,7 @@ impl<S: Shell> Driver<S> {
     }
 
     /// Keeps a document open, in the background if necessary, while a function runs.
-    async fn with_document<T>(
+    pub(super) async fn with_document<T>(
         &self,
         name: &DocumentName,
         act: impl AsyncFnOnce(Rc<S::Content>) -> Result<T, S::Error>,

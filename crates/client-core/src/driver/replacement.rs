@@ -224,7 +224,10 @@ impl<S: Shell> Document<S> {
         entries: &[Entry],
     ) {
         let (client, content) = (&self.client, self.content());
-        client.core_mut().mark_loaded(&self.name);
+        let is_revoked = outcomes.iter().any(|it| it.plan.is_revocation);
+        if !is_revoked {
+            client.core_mut().mark_loaded(&self.name);
+        }
         let merged: Vec<_> = deltas
             .iter()
             .take_while(|it| content.merge_remote(it).is_ok())
@@ -233,7 +236,9 @@ impl<S: Shell> Document<S> {
         let successor = content.version().clone();
         for mut outcome in outcomes {
             outcome.successor.clone_from(&successor);
-            (client.set_aside.borrow_mut()).push((self.name.clone(), outcome.error.clone()));
+            if !is_revoked || entries.iter().any(|it| !it.work.is_empty()) {
+                (client.set_aside.borrow_mut()).push((self.name.clone(), outcome.error.clone()));
+            }
             self.outcomes.borrow_mut().push(outcome);
         }
         for delta in merged {
@@ -242,6 +247,9 @@ impl<S: Shell> Document<S> {
         client.update(|core| core.release(&self.name));
         for entry in entries {
             client.announce_entry(&self.name, entry);
+        }
+        if is_revoked {
+            self.on_revoked();
         }
         client.note_written(&self.name);
         content.emit(Event::Status);

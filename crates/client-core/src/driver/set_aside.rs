@@ -24,7 +24,7 @@ const COMMITS_MAX: usize = 1 << 16;
 /// A withdrawal is given up, and tried again later, if a relay is silent for this long.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How often the new copy is built, if the old one keeps changing.
-const ATTEMPTS_MAX: usize = 8;
+pub(super) const ATTEMPTS_MAX: usize = 8;
 
 /// A relay's refusal of an upload.
 #[derive(Clone)]
@@ -67,6 +67,8 @@ pub(super) struct Refusals {
     pub(super) resets: Cell<u32>,
     /// The code of the blocked entry that this instance has stored.
     pub(super) listed: Cell<Option<ErrorCode>>,
+    /// A denial that the app has not heard of, because the copy is about to be [removed](super::revocation).
+    pub(super) denial: Cell<Option<ProtocolError>>,
     /// The first dot of the last automatic repair.
     pub(super) last_repair: Cell<Option<Dot>>,
     pub(super) has_refused_repair: Cell<bool>,
@@ -78,6 +80,7 @@ impl Refusals {
         self.resets.update(|it| it + 1);
         self.commits.take();
         self.pending.take();
+        self.denial.take();
         self.sends_singly.set(false);
         self.correction.take();
         self.listed.set(None);
@@ -280,7 +283,7 @@ impl<S: Shell> Document<S> {
     }
 
     /// Treats a commit that could not be set aside like any other refused upload, which is retried later.
-    fn keep_refusal(&self, refusal: &Refusal) {
+    pub(super) fn keep_refusal(&self, refusal: &Refusal) {
         if self.is_open() && self.client.node().is_refused(&self.name) {
             self.client
                 .update(|core| core.on_fault(&self.name, refusal.error));
@@ -453,7 +456,7 @@ impl<S: Shell> Document<S> {
     }
 
     /// Replays the commits that `base` lacks, without the one that begins with `refused`.
-    fn new_copy(
+    pub(super) fn new_copy(
         &self,
         (old, base, commits): (&Doc, &Doc, &[Commit]),
         refused: Dot,
@@ -480,7 +483,7 @@ impl<S: Shell> Document<S> {
             // A retry must not repeat what the relay still has.
             let is_hidden = extent == Extent::Copy && refusal.error.code != ErrorCode::Purged;
             let since = if is_hidden {
-                &acks.relay
+                &self.served()
             } else {
                 base.version()
             };
@@ -522,6 +525,7 @@ impl<S: Shell> Document<S> {
                 entry: id,
                 code,
                 replay: plan,
+                is_revocation: false,
             },
             entry,
         }

@@ -228,6 +228,9 @@ impl<S: Shell> Workspace<S> {
         }
         let is_late = self.has_late_copies.get() && !version.is_empty() && self.is_unknown(name);
         let was_unread = self.client.storage.unread.borrow_mut().remove(name);
+        if !(version.is_empty() || was_unread || self.has_late_copies.get()) {
+            self.spare_if_unlisted(name);
+        }
         self.client.update(|core| {
             core.set_stored(name, version);
             // The relay's answer concerned an empty document, so the listing has not recorded a refusal.

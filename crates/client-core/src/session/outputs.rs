@@ -153,6 +153,9 @@ impl Session {
                 Some(Right::Read) => Access::Read,
                 Some(_) => Access::Write,
             };
+            if right.is_some() {
+                self.revoked.remove(document);
+            }
         }
         Command::Notify(Notice::Event(event))
     }

@@ -47,6 +47,7 @@ pub const VIEWS: &str = "view";
 pub const KEY_HISTORY: &str = "keys";
 /// The section of the attachments' states.
 pub const ATTACHMENTS: &str = "att";
+pub(super) const ATTACHMENT_PARTS: &str = "att-part";
 pub(super) const ATTACHMENT_OUTBOX: &str = "att-out";
 pub(super) const REFUSED: &str = "refused";
 pub(super) const USED: &str = "used";
@@ -68,7 +69,7 @@ pub(super) const COPY_SECTIONS: [&str; 10] = [
     RECORDS,
     JOURNALS,
     ATTACHMENTS,
-    "att-part",
+    ATTACHMENT_PARTS,
     ATTACHMENT_OUTBOX,
 ];
 

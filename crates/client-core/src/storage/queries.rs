@@ -137,6 +137,7 @@ impl Store {
                 self.queue_for(&id, |it| it.set_outbox_entry(key, Some(entry)));
             }
             io::Record::Refused(name, id, entry) => self.queue_refused(owner, name, *id, *entry),
+            io::Record::NoFiles(name) => self.queue_deletion_of_files(&CopyId::new(owner, name)),
             io::Record::Used(name, time) => self.queue_use(&CopyId::new(owner, name), *time),
         }
     }

@@ -12,7 +12,10 @@ use super::changes::{Changes, Rewrite};
 use super::compaction::KnownRecords;
 use super::copy::{Head, StoredCopy};
 use super::database::Freshness;
-use super::layout::{self, CopyId, JOURNALS, RECORDS, REFUSED, TOMBSTONES, VIEWS};
+use super::layout::{
+    self, ATTACHMENT_OUTBOX, ATTACHMENT_PARTS, ATTACHMENTS, CopyId, EXPIRED, JOURNALS, RECORDS,
+    REFUSED, TOMBSTONES, VIEWS,
+};
 use super::queries::Content;
 use super::record::{self, Format, Kind, Unreadable};
 use super::removal::{self, Removal};
@@ -20,7 +23,7 @@ use super::store::Store;
 use super::view::View;
 use crate::driver::Removal as _;
 use crate::driver::io::Replacement;
-use crate::refused::{BLOCKED, NewCopy, Plan, StoredCommits};
+use crate::refused::{BLOCKED, NewCopy, Plan, StoredCommits, mentions};
 
 fn key(copy: &CopyId, id: u64) -> Key {
     copy.row(REFUSED).with(Part::Text(id.to_string().into()))
@@ -107,7 +110,35 @@ fn changes_of(id: &CopyId, new: &NewCopy, format: Format) -> Changes {
     changes
 }
 
+/// Deletes what a replacement would keep of a revoked copy, except for the files that its refused work needs.
+fn revoke(view: &View<'_>, id: &CopyId, new: &NewCopy, changes: &mut Changes) {
+    for section in [JOURNALS, EXPIRED] {
+        changes.push(Write::Delete(Range::under(id.row(section))));
+    }
+    let entries = view.rows(Range::under(id.row(REFUSED)));
+    let unsent = view.rows(Range::under(id.row(ATTACHMENT_OUTBOX)));
+    for file in view.keys(Range::under(id.row(ATTACHMENTS))) {
+        let hash = file.text(2);
+        let is_needed = unsent.iter().any(|it| it.0.text(2) == hash)
+            || entries.iter().any(|it| mentions(&entry(&it.1), hash))
+            || new.entry.iter().any(|it| mentions(&it.work, hash));
+        for section in [ATTACHMENTS, ATTACHMENT_PARTS]
+            .iter()
+            .filter(|_| !is_needed)
+        {
+            let rows = id.row(section).with(Part::Text(hash.into()));
+            changes.push(Write::Delete(Range::under(rows)));
+        }
+    }
+}
+
 impl Store {
+    pub(super) fn queue_deletion_of_files(&self, id: &CopyId) {
+        for section in [ATTACHMENTS, ATTACHMENT_PARTS, ATTACHMENT_OUTBOX] {
+            self.queue_deletion(Range::under(id.row(section)));
+        }
+    }
+
     /// Implements [`Storage::read_commits`](crate::driver::io::Storage::read_commits).
     ///
     /// # Errors
@@ -191,7 +222,9 @@ impl Store {
                     changes.set_row(key.clone(), Some(value(&entry)));
                 }
             }
-            if let Some(journal) = journal.filter(|_| view.is_complete()) {
+            if new.plan.is_revocation {
+                revoke(view, &id, &new, &mut changes);
+            } else if let Some(journal) = journal.filter(|_| view.is_complete()) {
                 let journal = restarted_journal(format, &journal.bytes(), &new);
                 changes.set_row(id.row(JOURNALS), Some((*journal).into()));
             }

@@ -11,7 +11,7 @@ use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::DocumentName;
 
-use super::backend::{Error, FENCED, Key, Loss, Pending, Result, Value};
+use super::backend::{Error, FENCED, Key, Loss, Pending, Range, Result, Value, Write};
 use super::changes::{Changes, CopyChanges, Rewrite};
 use super::database::{Database, Freshness};
 use super::layout::CopyId;
@@ -248,6 +248,11 @@ impl Store {
 
     pub(super) fn queue_value(&self, key: Key, value: Option<Value>) {
         self.next.borrow_mut().changes.set_row(key, value);
+        self.queued.set(self.queued.get() + 1);
+    }
+
+    pub(super) fn queue_deletion(&self, rows: Range) {
+        self.next.borrow_mut().changes.push(Write::Delete(rows));
         self.queued.set(self.queued.get() + 1);
     }
 

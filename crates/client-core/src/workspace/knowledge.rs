@@ -60,6 +60,9 @@ impl Knowledge {
         let entry = session.node.workspace_entry(prefix, name);
         let is_stored = entry.is_some_and(driftwood_sync::WorkspaceEntry::is_stored);
         match entry.map(|it| (it.state(), it.is_discarded())) {
+            None | Some((DocumentState::Absent, _)) if session.revoked.contains(name) => {
+                Self::Revoked
+            }
             None | Some((DocumentState::Absent, _)) if is_listed() => Self::Absent,
             None | Some((DocumentState::Absent, _)) => Self::Unknown,
             Some((DocumentState::Live, _)) if is_stored => Self::Present,

@@ -70,7 +70,8 @@ impl Outcome {
             // A document that the user may no longer read has left the workspace, unless it has changes to upload.
             let has_left = || {
                 let entry = session.node.workspace_entry(prefix, name);
-                status.unsent == 0 && entry.is_some_and(|it| it.state() == DocumentState::Forbidden)
+                let is_forbidden = entry.is_some_and(|it| it.state() == DocumentState::Forbidden);
+                status.unsent == 0 && (is_forbidden || session.revoked.contains(name))
             };
             if has_failed(goal, &status) && !has_left() {
                 outcome = outcome.and(Self::Failed(name.clone()));

@@ -56,7 +56,9 @@ impl Engine {
         Ok(RunningTask::spawn(&self.shell.tasks, async move |_| {
             match decision {
                 Decision::Retry => {
-                    // A retry needs an unused replica ID, and another thread's edit would use it first. It never waits for the relay.
+                    // Only this step waits for the relay.
+                    shell.prepare_retry(&name, id).await?;
+                    // A retry needs an unused replica ID, and another thread's edit would use it first.
                     let _pause = replica.as_ref().map(SharedReplica::pause);
                     shell.retry_refused(&name, id).await?;
                 }

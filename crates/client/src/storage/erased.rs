@@ -49,6 +49,8 @@ impl Transaction {
             self.storage.check(self.store.checkpoint(name))?;
         }
         self.storage.check(self.store.scrub_replaced(&names))?;
+        // A revoked copy is marked too, and is no longer among the documents.
+        self.storage.check(self.store.scrub())?;
         let folder = self.storage.folder.join(FOLDER);
         fs::remove_dir_all(&folder).map_err(Error::io("delete", &folder))
     }

@@ -9,12 +9,13 @@ use std::sync::Arc;
 
 use driftwood_client_core::Acks;
 use driftwood_client_core::journal;
-use driftwood_client_core::refused::{BLOCKED, NewCopy};
+use driftwood_client_core::refused::{BLOCKED, NewCopy, mentions};
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{DecodeError, Delta, ReplicaId, VersionVector};
 use driftwood_store::Store as _;
 use driftwood_sync::{DocumentName, family};
 
+use super::attachments::AttachmentStore;
 use super::files::{read_file, remove_file, write_file};
 use super::refused::{EntryChanges, FOLDER, FORMAT, Refusals, check_format};
 use super::{Storage, Transaction};
@@ -84,6 +85,7 @@ fn path(storage: &Storage) -> PathBuf {
 /// The steps of a committed change, in order.
 const STEPS: [fn(&mut Transaction, &Redo) -> Result<()>; 5] = [
     |it, redo| match redo.replacement {
+        Some(_) if redo.refusals.is_revoked => it.remove_revoked(redo),
         Some(_) => it.remove_log(&redo.name),
         None => Ok(()),
     },
@@ -110,6 +112,7 @@ impl Transaction {
         refusals.plans.push((refusals.salt, new.plan.encode()));
         // With this salt, the folder's replica IDs stay in their family.
         refusals.salt = family::member(ReplicaId::new(0), ReplicaId::new(*random)).get();
+        refusals.is_revoked = new.plan.is_revocation;
         refusals.entries.remove(&BLOCKED);
         for entry in refusals.entries.values_mut() {
             if let Some(renumbered) = new.renumber(entry) {
@@ -126,7 +129,7 @@ impl Transaction {
         records.extend(new.commits.iter().map(|it| (Arc::clone(it), end(it))));
 
         // A journal that cannot be decoded stays as it is, and is reported when it is opened.
-        let journal = match self.read_journal(name)? {
+        let journal = match self.read_journal(name)?.filter(|_| !refusals.is_revoked) {
             Some(stored) => (self.load_journal(name, &stored, &[], &self.read(name)?)).ok(),
             None => None,
         };
@@ -178,6 +181,19 @@ impl Transaction {
         Ok(())
     }
 
+    /// Removes a copy with all that derives from it, except for the files that its refused work needs.
+    fn remove_revoked(&mut self, redo: &Redo) -> Result<()> {
+        let (name, entries) = (&redo.name, &redo.refusals.entries);
+        self.mark_erased(name)?;
+        self.remove_journal(name)?;
+        self.remove_expired(name)?;
+        let is_unneeded = |hash: &str| !entries.values().any(|it| mentions(it, hash));
+        AttachmentStore::new(&self.storage).delete(name, is_unneeded, true)?;
+        self.remove_log(name)?;
+        self.sync_state.remove(name);
+        Ok(())
+    }
+
     /// It does not check the name, because the process that finishes a change may lack the document's vault.
     fn append_missing(&mut self, redo: &Redo) -> Result<()> {
         let stored = self.storage.check(self.store.version(&redo.name))?;
@@ -193,7 +209,9 @@ impl Transaction {
             return Ok(());
         };
         self.sync_state.clear_acknowledged(name);
-        self.sync_state.acknowledge(name, acks);
+        if !redo.refusals.is_revoked {
+            self.sync_state.acknowledge(name, acks);
+        }
         // Without this file, the grace period of the tombstones begins again.
         let _ = fs::remove_file(self.storage.ages_path(name));
         if journal.is_empty() {
@@ -250,6 +268,7 @@ mod tests {
                 entry: 1,
                 code,
                 replay: Vec::new(),
+                is_revocation: false,
             },
             entry: Some(Entry {
                 id: 1,

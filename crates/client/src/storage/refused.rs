@@ -32,6 +32,8 @@ pub(crate) struct Refusals {
     /// [Salts](driftwood_client_core::identity::salted) the folder's replica IDs in this document, so that none repeats a refused dot.
     /// Each replacement of the copy changes it, and it outlasts the copy's removal.
     pub(crate) salt: u64,
+    /// Whether the last replacement has removed the copy, because the user could no longer read the document.
+    pub(super) is_revoked: bool,
     /// The plan of each replacement, oldest first, with the salt before it.
     pub(super) plans: Vec<(u64, Vec<u8>)>,
     pub(crate) entries: BTreeMap<u64, Vec<u8>>,
@@ -56,6 +58,7 @@ impl Refusals {
     pub(super) fn write(&self, name: Option<&DocumentName>, out: &mut Writer) {
         out.byte(FORMAT);
         out.u64_le(self.salt);
+        out.byte(self.is_revoked.into());
         out.str(name.map_or("", DocumentName::as_str));
         out.varint(self.plans.len() as u64);
         let plans = self.plans.iter().map(|(salt, plan)| (salt, plan));
@@ -68,7 +71,7 @@ impl Refusals {
     pub(super) fn read(
         input: &mut Reader<'_>,
     ) -> Result<(Option<DocumentName>, Self), DecodeError> {
-        let salt = read_salt(input)?;
+        let (salt, is_revoked) = (read_salt(input)?, input.byte()? != 0);
         let name = DocumentName::new(input.str()?).ok();
         let (mut plans, mut entries) = (Vec::new(), BTreeMap::new());
         for _ in 0..input.varint()? {
@@ -79,6 +82,7 @@ impl Refusals {
         }
         let refusals = Self {
             salt,
+            is_revoked,
             plans,
             entries,
         };
@@ -167,6 +171,14 @@ impl Transaction {
         Ok(self.storage.salt(name)? != 0)
     }
 
+    /// Returns whether a loss of access has removed this folder's copy of a document, and no relay has served it since.
+    ///
+    /// # Errors
+    /// If the folder cannot be read.
+    pub fn is_revoked(&self, name: &DocumentName) -> Result<bool> {
+        Ok(self.acknowledged(name).is_empty() && self.refusals(name)?.is_revoked)
+    }
+
     pub(crate) fn refusals(&self, name: &DocumentName) -> Result<Refusals> {
         let read = read_file(&self.storage.refusals_path(name), u64::MAX, Refusals::read)?;
         Ok(read.map_or_default(|it| it.1))
@@ -189,6 +201,7 @@ impl Transaction {
             ..Refusals::default()
         });
         refusals.entries.clear();
+        refusals.is_revoked = false;
         self.write_refusals(name, &refusals).map(|()| refusals.salt)
     }
 

@@ -379,7 +379,7 @@ impl Transaction {
         // The journal and the files go first, because the removal can be repeated after a crash only while the document is listed.
         self.remove_journal(&document.name)?;
         self.remove_expired(&document.name)?;
-        AttachmentStore::new(&self.storage).delete(&document.name, |_| true, false)?;
+        self.remove_files(&document.name)?;
         self.remove_log(&document.name)?;
         // The document is now durably removed. The remaining files are only caches, so failures to update them are ignored.
         self.sync_state.remove(&document.name);
@@ -387,6 +387,11 @@ impl Transaction {
         let _ = fs::remove_file(self.storage.ages_path(&document.name));
         let _ = self.write_sync_state();
         Ok(())
+    }
+
+    /// Durably removes all of a document's attachments.
+    pub(crate) fn remove_files(&self, name: &DocumentName) -> Result<()> {
+        AttachmentStore::new(&self.storage).delete(name, |_| true, false)
     }
 
     /// Durably removes a document's records.

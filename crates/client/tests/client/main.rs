@@ -18,6 +18,7 @@ mod reconnects;
 mod refill;
 mod refusals;
 mod repo;
+mod revocation;
 mod rules;
 mod shares;
 mod support;

@@ -151,10 +151,18 @@ pub(crate) fn awaits_download(cx: &Context, document: &DocumentName) -> bool {
 
 /// Whether a relay denies all access to an open document.
 pub(crate) fn is_forbidden(cx: &Context, document: &DocumentName) -> bool {
-    relay_peers(cx, document).any(|peer| {
-        let status = peer.subscription.as_ref();
-        peer.refused == Some(ErrorCode::Forbidden) && status.is_some_and(|it| it.right.is_none())
-    })
+    relay_peers(cx, document).any(denies)
+}
+
+/// Whether every relay with a link denies all access to an open document.
+pub(crate) fn is_denied(cx: &Context, document: &DocumentName) -> bool {
+    let denials = relay_peers(cx, document).filter(|it| denies(it)).count();
+    denials > 0 && denials == cx.links.keys().filter(|it| cx.is_uplink(**it)).count()
+}
+
+fn denies(peer: &Peer) -> bool {
+    let status = peer.subscription.as_ref();
+    peer.refused == Some(ErrorCode::Forbidden) && status.is_some_and(|it| it.right.is_none())
 }
 
 /// Whether a relay refuses an open document because it was purged.

@@ -101,6 +101,7 @@ impl World {
                 .into_iter()
                 .for_each(|it| self.report(it));
         }
+        self.check_refused_work();
         if self.monitor.setup.has_rules {
             self.check_rules();
         } else {
@@ -303,6 +304,8 @@ impl World {
             .is_some_and(|version| !stored.includes(version))
         {
             Some(Kind::NotStored)
+        } else if self.keeps_revoked_copy(index, name) {
+            Some(Kind::RevokedCopyStays)
         } else if self.is_abandoned(index, name) && (held.is_empty() || !downloads) {
             None
         } else if !held.includes(&stored) {

@@ -1,10 +1,10 @@
-//! Checks that a page stores its edits when it is left, and that destroyed and wiped copies stay removed.
+//! Checks that a page stores its edits when it is left, and that destroyed, wiped and revoked copies are removed.
 
 use driftwood_crdt::{Dot, VersionVector};
 use driftwood_sync::DocumentName;
 
 use crate::device::Removal;
-use crate::story::User;
+use crate::story::{Profile, User};
 use crate::violation::Kind;
 use crate::world::World;
 
@@ -63,7 +63,7 @@ impl World {
                 if (self.devices[index].host.disk.copy(user, name)).is_some() {
                     self.report_on(Kind::RemovedCopyStays("its head".to_owned()), index, name);
                 }
-                self.check_removed_rows(index, name);
+                self.check_removed_rows(index, name, false);
                 self.monitor.forget_purge(index, user, name);
                 self.monitor.forget_letters(index, name);
                 for device in self.monitor.tabs(index) {
@@ -77,6 +77,31 @@ impl World {
                 }
             }
         }
+    }
+
+    /// Records that a device has just removed a copy for lack of access.
+    pub(super) fn on_revoked(&mut self, index: usize, user: User, name: &DocumentName) {
+        self.monitor.tally.revocations += 1;
+        if !self.monitor.has_lost_access.contains(&user) {
+            self.report_on(Kind::RevokedWithoutCause, index, name);
+        }
+        self.check_removed_rows(index, name, true);
+        self.monitor.forget_purge(index, user, name);
+        for tab in self.monitor.tabs(index) {
+            self.monitor.revoked.insert((tab, user, name.clone()));
+        }
+    }
+
+    /// Returns whether a device keeps a copy that a relay has served, although its client must have learned that the user may not read it.
+    pub(super) fn keeps_revoked_copy(&self, index: usize, name: &DocumentName) -> bool {
+        let (host, shell) = (&self.devices[index].host, self.devices[index].shell());
+        let is_asked = host.setup.has_workspace
+            || host.setup.profile == Profile::Native
+            || shell.is_some_and(|it| it.document(name).is_some());
+        let copy = host.disk.copy(host.user, name);
+        is_asked
+            && host.right_to(name).is_none()
+            && copy.is_some_and(|it| !it.version.is_empty() && !it.acks.relay.is_empty())
     }
 
     /// Checks that no removed change is stored again, and that a signed-out app has stored nothing.

@@ -74,8 +74,7 @@ impl World {
         change: &Change,
     ) {
         let (monitor, disk) = (&mut self.monitor, &self.devices[device].host.disk);
-        let is_owed = monitor.setup.has_rules
-            && user != User::Guest
+        let is_owed = user != User::Guest
             && self.devices[device].shell().is_some()
             && !(disk.has_new_removals() && monitor.tally.removals > 0);
         let letter = change.letter().filter(|_| is_owed);
@@ -121,14 +120,12 @@ impl World {
     /// Records the changes of the replacements that a device's disk has committed.
     pub(crate) fn note_replacements(&mut self, device: usize) {
         for (id, user, name, changes) in std::mem::take(&mut self.monitor.replacing) {
-            if self.devices[device]
-                .host
-                .disk
-                .contents()
-                .plans
-                .contains(&id)
-            {
+            let contents = self.devices[device].host.disk.contents();
+            if contents.plans.contains(&id) {
                 self.on_replayed(device, user, &name, changes);
+                if contents.revocations.contains(&id) {
+                    self.on_revoked(device, user, &name);
+                }
             } else {
                 self.monitor.replacing.push((id, user, name, changes));
             }
@@ -164,6 +161,10 @@ impl World {
                 self.report(self.violation(Kind::RuleBroken, None, Some(name)));
             }
         }
+    }
+
+    /// Checks that neither a rule nor a revocation has lost or doubled an insertion.
+    pub(super) fn check_refused_work(&mut self) {
         for Written {
             device,
             user,
@@ -172,6 +173,10 @@ impl World {
             ..
         } in std::mem::take(&mut self.monitor.written)
         {
+            let is_revoked = self.monitor.revoked.contains(&(device, user, name.clone()));
+            if !(is_revoked || self.monitor.setup.has_rules) {
+                continue;
+            }
             let disk = &self.devices[device].host.disk;
             let entries = disk.contents().refused(user, &name);
             let listed = entries
@@ -180,15 +185,22 @@ impl World {
                 .count();
             let mut kept = self.server_of(device).holds.of(&name);
             kept.merge(&disk.version(user, &name));
+            if is_revoked {
+                // The device no longer has the changes that a relay loses later.
+                kept.merge(&self.published(&name));
+            }
             let accepted = self.monitor.ledger.count(&name, &kept, letter);
             self.log(format_args!(
                 "{letter:?} in {name} is listed {listed} and accepted {accepted} times"
             ));
             self.monitor.tally.refusals += listed;
+            // Without access, a client cannot learn that the relay has a change. A retry leaves it out. A story without rules can
+            // restore a version, which inserts its letters again.
+            let is_doubled = accepted > 1 || listed + accepted > 1 && !is_revoked;
             // A letter that is removed again before its upload leaves no trace.
             if listed + accepted == 0 && !self.monitor.ledger.removes(&name, letter) {
                 self.report_on(Kind::RefusedWorkLost(letter), device, &name);
-            } else if listed + accepted > 1 {
+            } else if listed > 1 || is_doubled && self.monitor.setup.has_rules {
                 self.report_on(Kind::RefusedWorkDoubled(letter), device, &name);
             }
         }

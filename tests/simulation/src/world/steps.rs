@@ -42,6 +42,7 @@ impl World {
             }
             Op::Relay(index, event) => self.disturb_server(index, event),
             Op::Right(user, right) => {
+                (self.monitor.has_lost_access).extend(right.is_none().then_some(user));
                 for device in &mut self.devices {
                     device.host.rights[user as usize] = right;
                 }

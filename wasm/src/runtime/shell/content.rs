@@ -253,6 +253,7 @@ impl Content<Client> for Document {
             Stage::Closing => self.on_closing(),
             Stage::ClosingUnstored => stashing::on_closing(self),
             Stage::DraftStored => copies::describe_to_workspaces(self),
+            Stage::Revoked => self.client.forget_copies(&|name, _| *name == self.name),
             Stage::Detached => self.compaction.cancel(),
         }
     }

@@ -94,6 +94,7 @@ impl<S: Shell> Workspace<S> {
         let (listing, has_listing) = (&self.listing, self.has_listing());
         for WorkspaceChange { entry, kind } in changes {
             listing.on_changed(entry.name());
+            self.client.review_entry(entry);
             let is_removal = match kind {
                 Some(ChangeKind::Purged | ChangeKind::Removed) => true,
                 Some(ChangeKind::Deleted) => !entry.is_stored(),

@@ -3,6 +3,8 @@
 //! Under other grants those rights are unknown, so the app may edit, and the relay decides later. The stored cursor begins with a
 //! hash of the grants. One without that hash counts as having other grants.
 
+use driftwood_sync::DocumentName;
+
 use super::Workspace;
 use crate::driver::io::Shell;
 use crate::driver::{Driver, hash_of};
@@ -22,6 +24,21 @@ impl<S: Shell> Workspace<S> {
         *stored = cursor.to_vec();
     }
 
+    fn is_answered(&self) -> bool {
+        let status = self.listing_status();
+        status.listed || status.error.is_some()
+    }
+
+    /// Keeps a [denial](crate::driver::revocation) from removing a new copy that the listing lacks. Its tab may have a newer token.
+    pub(super) fn spare_if_unlisted(&self, name: &DocumentName) {
+        let client = &self.client;
+        let is_known = (client.node().workspace_entry(&self.prefix, name))
+            .is_some_and(|it| it.is_listed() || it.is_stored());
+        if !is_known && client.has_tab_link() && self.is_answered() {
+            client.spare(name);
+        }
+    }
+
     /// Forgets the rights of other grants, unless a connected relay is about to replace them.
     pub(super) fn review_rights(&self) {
         let client = &self.client;
@@ -30,9 +47,7 @@ impl<S: Shell> Workspace<S> {
         if grants.is_none() || grants == self.grants.get() || !has_started {
             return;
         }
-        let status = self.listing_status();
-        let is_answered = status.listed || status.error.is_some();
-        if !is_answered && client.has_relay_link() && self.grants.get().is_some() {
+        if !self.is_answered() && client.has_relay_link() && self.grants.get().is_some() {
             return;
         }
         if self.grants.replace(grants).is_some() {

@@ -122,6 +122,7 @@ impl<S: Shell> Driver<S> {
             outcome =
                 (nested.iter()).fold(core.outcome(prefix), |all, it| all.and(core.outcome(it)));
             let has_work = backlog.has_transfers
+                || self.revocations.is_running.get()
                 || self
                     .batches
                     .is_busy(&|name| core.covers(prefix, name), true)

@@ -179,6 +179,13 @@ impl io::Storage for Shell {
             Record::Refused(name, id, entry) => {
                 (self.cache.borrow_mut()).set_refused(name, id, entry.map(<[u8]>::to_vec));
             }
+            Record::NoFiles(name) => {
+                let deleted =
+                    (self.cache.borrow_mut().disk.open()).and_then(|it| it.remove_files(name));
+                if let Err(error) = deleted {
+                    self.report(Report::Error(error));
+                }
+            }
             Record::Outbox(..) | Record::Used(..) => {}
         }
     }

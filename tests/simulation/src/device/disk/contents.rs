@@ -78,6 +78,8 @@ pub(crate) struct Contents {
     pub(super) evictions: Vec<(usize, removal::Removal)>,
     /// The [entry](Plan::entry) of each replacement in it.
     pub(crate) plans: Vec<u64>,
+    /// Those of the replacements that have removed a copy for lack of access.
+    pub(crate) revocations: Vec<u64>,
     listings: OnceCell<Vec<Listing>>,
     unsent: [OnceCell<Vec<DocumentName>>; OWNERS.len()],
     connection: Rc<Connection>,
@@ -94,6 +96,7 @@ impl Contents {
             removals: 0,
             evictions: Vec::new(),
             plans: Vec::new(),
+            revocations: Vec::new(),
             listings: OnceCell::new(),
             unsent: Default::default(),
             database: Database::new(Box::new(rows), connection.clone()),
@@ -105,6 +108,8 @@ impl Contents {
         let plans = log
             .iter()
             .filter_map(|it| Plan::decode(it.1.plan.as_ref()?).ok());
+        let revocations = plans.clone().filter(|it| it.is_revocation);
+        contents.revocations = revocations.map(|it| it.entry).collect();
         (contents.removals, contents.plans) = (log.len(), plans.map(|it| it.entry).collect());
         contents.evictions = log.into_iter().filter(|it| it.1.is_eviction).collect();
         for (key, mut copy) in contents.query(read_copies) {

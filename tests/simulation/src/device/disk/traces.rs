@@ -29,9 +29,10 @@ impl Disk {
     }
 
     /// Returns the first part of the key of a row that is named after a document, such as its journal.
-    pub(crate) fn section_of(&self, name: &DocumentName) -> Option<String> {
+    pub(crate) fn section_of(&self, name: &DocumentName, skips_refused: bool) -> Option<String> {
         let memory = self.shared.drive.memory.borrow();
-        let key = memory.rows.keys().find(|it| it.text(1) == name.as_str())?;
+        let mut keys = memory.rows.keys().filter(|it| it.text(1) == name.as_str());
+        let key = keys.find(|it| !(skips_refused && it.text(0).starts_with("refused")))?;
         Some(key.text(0).to_owned())
     }
 
