@@ -112,15 +112,9 @@ export async function listRefused(withClient: WithClient, name?: string, prefix?
   return entries.map((entry) => entryOf(entry, withClient));
 }
 
-type Backlog = { readonly unsaved: number } | { readonly unsent: number };
-
-const sizeOf = (status: Backlog): number => ("unsent" in status ? status.unsent : status.unsaved);
-
 /** A document or a workspace. */
 export type RefusedSource = {
   refused(): Promise<Refused[]>;
-  readonly status: Backlog;
-  on(event: "status", listener: (status: Backlog) => void): Unsubscribe;
 } & ({ readonly name: string } | { readonly prefix: string });
 
 const covers = (source: RefusedSource, name: string): boolean =>
@@ -155,22 +149,14 @@ function reader(source: RefusedSource, show: (entries: Refused[]) => void): () =
 export function onRefused(source: RefusedSource, listener: (entries: readonly Refused[]) => void): Unsubscribe {
   checkedFunction(listener);
   let isOver = false;
-  let [mayHaveApplied, backlog] = [true, sizeOf(source.status)];
   const read = reader(source, (entries) => {
-    mayHaveApplied = entries.some(({ applied }) => applied);
     if (!isOver) listener(entries);
   });
   const stop = news.add(({ name }) => covers(source, name) && read());
-  // The module announces the upload of applied work only if its document has stayed open since the refusal.
-  const stopStatus = source.on("status", (status) => {
-    if (mayHaveApplied && sizeOf(status) < backlog) read();
-    backlog = sizeOf(status);
-  });
   read();
   return () => {
     isOver = true;
     stop();
-    stopStatus();
   };
 }
 

@@ -61,6 +61,7 @@ use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::future::Future;
 use std::rc::{Rc, Weak};
 
+use driftwood_crdt::VersionVector;
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::{Config, DocumentName, Input, Node, Time};
 
@@ -130,6 +131,8 @@ pub struct Driver<S: Shell> {
     set_aside: RefCell<Vec<(DocumentName, S::Error)>>,
     /// The number of refusals that the app may know of, and whose entries are not queued yet.
     unlisted_refusals: Cell<u32>,
+    /// The documents whose upload may have ended a blocked entry, each with its acknowledged version, until the entries are read.
+    uploaded: RefCell<Vec<(DocumentName, VersionVector)>>,
     /// The numbers of retries and drops that the app has asked for, and that have finished.
     decisions: (Cell<u64>, Cell<u64>),
     storage: StorageState<S>,
@@ -173,6 +176,7 @@ impl<S: Shell> Driver<S> {
             unverified: RefCell::default(),
             set_aside: RefCell::default(),
             unlisted_refusals: Cell::new(0),
+            uploaded: RefCell::default(),
             decisions: Default::default(),
             storage: StorageState::default(),
             lifetime: Lifetime::default(),

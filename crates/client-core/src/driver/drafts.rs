@@ -156,5 +156,6 @@ impl<S: Shell> Document<S> {
         self.delete_outbox_entries();
         self.set_origin(client.origin());
         client.core_mut().uploaded_closed(&self.name);
+        self.end_blocked();
     }
 }

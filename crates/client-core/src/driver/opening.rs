@@ -150,6 +150,7 @@ impl<S: Shell> Driver<S> {
         };
         let has_upload = self.options.settings.has_relay && !draft.is_received;
         (document.last_progress.borrow_mut()).include(&draft.copy, has_upload);
+        document.refusals.may_be_listed.set(document.has_unsent());
         document.draft.replace(Some(draft));
         document.owner.replace(copy.owner);
         if persistent {
@@ -325,6 +326,7 @@ impl<S: Shell> Document<S> {
         next.outbox.swap(&self.outbox);
         next.foreign_entries.swap(&self.foreign_entries);
         next.origin.swap(&self.origin);
+        (next.refusals.may_be_listed).swap(&self.refusals.may_be_listed);
         next.register();
         client.update(|core| {
             core.handle(Input::Presence {

@@ -221,6 +221,29 @@ impl<S: Shell> Driver<S> {
         shell.write_failure().map_or(Ok(()), Err)
     }
 
+    /// Removes the blocked entry that an earlier instance of an uploaded document may have stored. Many uploads share one read.
+    fn end_earlier_blocked(&self, name: &DocumentName, acknowledged: VersionVector) {
+        let mut uploaded = self.uploaded.borrow_mut();
+        uploaded.push((name.clone(), acknowledged));
+        if uploaded.len() > 1 {
+            return;
+        }
+        let client = self.retain();
+        self.spawn(async move {
+            let entries = client.entries(Selection::All).await.unwrap_or_default();
+            let uploaded = client.uploaded.take();
+            for (name, entry) in entries.iter().filter(|it| it.1.id == BLOCKED) {
+                let version = VersionVector::decode(&entry.work).unwrap_or_default();
+                if (uploaded.iter()).any(|it| it.0 == *name && it.1.includes(&version)) {
+                    client.set_entry(name, BLOCKED, None);
+                    client.commit();
+                    client.on(HostEvent::Refused(name, None));
+                }
+            }
+            client.release();
+        });
+    }
+
     pub(super) fn announce_entry(&self, name: &DocumentName, entry: &Entry) {
         let work = SetAside::decode(&entry.work).ok();
         let work = work.map(|it| RefusedWork::new(name, entry, &it));
@@ -357,11 +380,18 @@ impl<S: Shell> Document<S> {
         });
     }
 
-    /// Removes the blocked entry that this instance has listed, once its changes are uploaded.
+    /// Removes the blocked entry, once its changes are uploaded.
     pub(super) fn end_blocked(&self) {
-        if !self.has_unsent() && self.refusals.listed.take().is_some() {
+        if self.has_unsent() {
+            return;
+        }
+        let may_be_listed = self.refusals.may_be_listed.take();
+        if self.refusals.listed.take().is_some() {
             self.store_entry(BLOCKED, None);
             self.client.on(HostEvent::Refused(&self.name, None));
+        } else if may_be_listed {
+            let acknowledged = self.progress().acks.relay.clone();
+            self.client.end_earlier_blocked(&self.name, acknowledged);
         }
     }
 

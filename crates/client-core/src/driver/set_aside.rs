@@ -67,6 +67,8 @@ pub(super) struct Refusals {
     pub(super) resets: Cell<u32>,
     /// The code of the blocked entry that this instance has stored.
     pub(super) listed: Cell<Option<ErrorCode>>,
+    /// Whether the copy had unsent changes when it was read, so that an earlier instance may have stored such an entry.
+    pub(super) may_be_listed: Cell<bool>,
     /// A denial that the app has not heard of, because the copy is about to be [removed](super::revocation).
     pub(super) denial: Cell<Option<ProtocolError>>,
     /// The first dot of the last automatic repair.
