@@ -103,11 +103,8 @@ test("a denied prefix leaves only the refused work and its file, and both upload
   // The relay has never accepted the new document, so it stays.
   await expect.poll(() => list(options)).toEqual([`${prefix}new`]);
   await expect
-    .poll(async () => (await all.refused()).map((it) => [it.name, it.applied]).toSorted())
-    .toEqual([
-      [edited.name, false],
-      [`${prefix}new`, true],
-    ]);
+    .poll(async () => Object.fromEntries((await all.refused()).map((it) => [it.name, it.applied])))
+    .toEqual({ [edited.name]: false, [`${prefix}new`]: true });
   await expect(all.update([other.name], (it) => it.map("meta").set("state", "done"))).rejects.toMatchObject({
     failed: [{ error: { code: "FORBIDDEN" } }],
   });
@@ -139,13 +136,14 @@ test("an expired token, a guest and one denial among two relays remove nothing",
   // The second relay is a proxy that refuses connections.
   const unreachable = await proxyTo(relay);
   unreachable.goDown();
+  const { token: _, ...guest } = options;
   const ways: OpenOptions[] = [
     { token: tokenOf("ben", "write", { exp: 1 }) },
-    { token: undefined },
+    {},
     { token: WITHOUT_ACCESS, relay: [relay.url, unreachable.url] },
   ];
   for (const way of ways) {
-    const doc = await open(name, { ...options, ...way });
+    const doc = await open(name, { ...guest, ...way });
     await errorOf(doc);
     await doc.refused();
     expect([doc.map("meta").get("title"), await list(options)]).toEqual(["Ferry", [name]]);

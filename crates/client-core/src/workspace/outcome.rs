@@ -70,7 +70,14 @@ impl Outcome {
             // A document that the user may no longer read has left the workspace, unless it has changes to upload.
             let has_left = || {
                 let entry = session.node.workspace_entry(prefix, name);
-                let is_forbidden = entry.is_some_and(|it| it.state() == DocumentState::Forbidden);
+                let is_forbidden = match entry {
+                    Some(entry) => entry.state() == DocumentState::Forbidden,
+                    // An earlier session may have removed the copy.
+                    None => {
+                        status.fault.is_some_and(Fault::is_forbidden)
+                            && session.node.workspace_status(prefix).is_some()
+                    }
+                };
                 status.unsent == 0 && (is_forbidden || session.revoked.contains(name))
             };
             if has_failed(goal, &status) && !has_left() {

@@ -36,7 +36,8 @@ impl RefusedEntry {
     }
 
     /// Writes the changes again as a new edit, and removes the entry. It works offline, and returns once the edit is stored.
-    /// If the work is still [applied](RefusedWork::applied), this only repeats its upload.
+    /// If the work is still [applied](RefusedWork::applied), this only repeats its upload. After a loss of access, it downloads
+    /// the document first, and fails if the relay refuses that or is unreachable.
     ///
     /// # Errors
     /// [`NoRefusedWork`](crate::Error::NoRefusedWork) if the entry is gone, or
