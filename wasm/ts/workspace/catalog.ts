@@ -8,7 +8,7 @@ export interface LocalCopy {
   readonly bytes: number;
   readonly summary: unknown;
   /** Whether it has only edits that were made before the document's download. Its summary is that of the relay's fields. */
-  readonly isFragment?: boolean;
+  readonly isFragment?: boolean | undefined;
 }
 
 export class Catalog {

@@ -32,7 +32,7 @@ interface Row {
   /** Identifies the function that made the summary. It is 0 if that has failed. */
   readonly summarizer: number;
   readonly summary: unknown;
-  readonly isFragment?: boolean;
+  readonly isFragment?: boolean | undefined;
 }
 
 export class LocalIndex {
