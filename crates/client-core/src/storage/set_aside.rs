@@ -112,7 +112,7 @@ fn changes_of(id: &CopyId, new: &NewCopy, format: Format) -> Changes {
 
 /// Deletes what a replacement would keep of a revoked copy, except for the files that its refused work needs.
 fn revoke(view: &View<'_>, id: &CopyId, new: &NewCopy, changes: &mut Changes) {
-    for section in [JOURNALS, EXPIRED] {
+    for section in [JOURNALS, EXPIRED, layout::USED] {
         changes.push(Write::Delete(Range::under(id.row(section))));
     }
     let entries = view.rows(Range::under(id.row(REFUSED)));
