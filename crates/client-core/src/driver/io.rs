@@ -90,7 +90,7 @@ pub enum HostEvent<'a> {
     UploadRound,
     /// The stored copy of a document has changed.
     Written(&'a DocumentName),
-    /// A closed document was edited, so a sibling tab that has it open must reread it.
+    /// A closed document was edited or evicted, so a sibling tab that has it open must reread it.
     EditedClosed(&'a DocumentName),
     /// Something has changed while the client is suspended or [outdated](super::Driver::outdated), so its storage may never get it.
     UnstorableChange,

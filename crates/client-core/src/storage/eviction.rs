@@ -7,7 +7,7 @@ use std::rc::Rc;
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::Time;
 
-use super::backend::{Error, FENCED, Result};
+use super::backend::Result;
 use super::changes::{Changes, Rewrite};
 use super::copy::{self, Head};
 use super::inventory;
@@ -82,7 +82,7 @@ impl Store {
     /// See [`Storage::evict`](crate::driver::io::Storage::evict).
     ///
     /// # Errors
-    /// The backend's failure, or [`FENCED`] if another removal came first.
+    /// The backend's failure.
     pub async fn evict(
         &self,
         owner: Owner,
@@ -94,7 +94,12 @@ impl Store {
         let result = evicted.clone();
         let written = self.database().update(move |view| {
             if view.row(entry.clone()).is_some() {
-                return Err(Error::new(FENCED, "a copy was removed meanwhile"));
+                // Another removal came first.
+                evicted.replace(Evicted {
+                    names: Vec::new(),
+                    has_more: true,
+                });
+                return Ok(Changes::default());
             }
             let (chosen, mut changes) = (
                 choose(view, owner.as_deref(), &copies, limits.clone()),

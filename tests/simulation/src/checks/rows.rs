@@ -26,10 +26,22 @@ impl World {
             let is_spare = self.published(&name).includes(&copy.version)
                 && copy.journal.is_none()
                 && copy.expired.is_none();
+            if !self.is_open_on_disk_of(index, &name) {
+                // The device can no longer repair a relay that loses these changes.
+                self.monitor.forget_letters(index, &name);
+            }
             if !is_spare {
                 self.report_on(Kind::EvictedWork, index, &name);
             }
         }
+    }
+
+    fn is_open_on_disk_of(&self, index: usize, name: &DocumentName) -> bool {
+        let mut shells = self
+            .monitor
+            .tabs(index)
+            .filter_map(|it| self.devices[it].shell());
+        shells.any(|it| it.document(name).is_some())
     }
 
     /// Returns whether a device's workspace may do without a copy of a document.
@@ -62,15 +74,10 @@ impl World {
         if row != expected {
             return Some(Kind::WrongRow(format!("{row:?} instead of {expected:?}")));
         }
-        let is_open = |tab: usize| {
-            self.devices[tab]
-                .shell()
-                .is_some_and(|it| it.document(name).is_some())
-        };
         let is_needed = copy
             .as_ref()
             .is_none_or(|it| it.version.is_empty() || it.journal.is_some() || it.expired.is_some())
-            || self.monitor.tabs(index).any(is_open)
+            || self.is_open_on_disk_of(index, name)
             || !host.disk.contents().refused(host.user, name).is_empty();
         match expected {
             Some(text) if keeps(&text) => self.may_lack(index, name).then_some(Kind::NotDownloaded),

@@ -107,8 +107,8 @@ impl World {
             return found;
         }
         let mut local = stored.clone();
-        if host.is_partial && !host.disk.is_idle() {
-            // A tab that was frozen during an eviction is storing its open document again. A relay has those changes.
+        if self.monitor.setup.is_partial && !host.disk.is_idle() {
+            // A tab that had no link to the evicting one is storing its open document again. A relay has those changes.
             local.merge(&self.published(name));
         }
         if !local.includes(&shell.saved(host, name, Level::Local)) {

@@ -9,12 +9,14 @@ use driftwood_sync::{DocumentName, Liveness, Time};
 
 use super::Workspace;
 use crate::driver::Driver;
-use crate::driver::io::{Evictable, Record, Shell};
+use crate::driver::io::{Evictable, HostEvent, Record, Shell};
 
 /// How long an eviction waits after a change, and how long a copy stays after its use.
 const DELAY: Duration = Duration::from_secs(3);
 /// The pause after an attempt that has left the cache too large. No event tells of all that can free a copy.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
+/// A copy that has returned this often stays until it is used. Another tab keeps the document, and would download it without end.
+const REPEATS_MAX: u64 = 3;
 
 impl<S: Shell> Workspace<S> {
     /// Returns whether the workspace can do without a document's copy.
@@ -52,7 +54,7 @@ impl<S: Shell> Workspace<S> {
                     name: name.clone(),
                     digest: entry.digest(),
                     bytes: entry.bytes(),
-                    needs_use: self.rows.evicted.borrow().contains(name),
+                    needs_use: self.rows.evictions.borrow().get(name) >= Some(&REPEATS_MAX),
                 });
             }
         }
@@ -77,7 +79,7 @@ impl<S: Shell> Workspace<S> {
                 .all(|it| it.is_running() && !it.has_unchosen_rows())
             && !self.lacks_fields();
         if !is_certain {
-            return;
+            return client.wake_workspaces_at(client.now() + RETRY_DELAY);
         }
         due.take();
         let (bytes, copies) = self.cached();
@@ -100,7 +102,8 @@ impl<S: Shell> Workspace<S> {
         for name in evicted.names {
             self.set_stored(&name, &driftwood_crdt::VersionVector::new());
             client.note_written(&name);
-            self.rows.evicted.borrow_mut().insert(name);
+            client.on(HostEvent::EditedClosed(&name));
+            *self.rows.evictions.borrow_mut().entry(name).or_default() += 1;
         }
         if evicted.has_more {
             self.plan_eviction();

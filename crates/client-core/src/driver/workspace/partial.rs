@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
-use driftwood_crdt::ordered::BTreeSet;
+use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_sync::{DocumentName, Time};
 
 use super::Workspace;
@@ -30,8 +30,8 @@ pub(super) struct Rows {
     kept: RefCell<BTreeSet<DocumentName>>,
     pub(super) is_filled: Cell<bool>,
     pub(super) eviction_due: Cell<Option<Time>>,
-    /// The documents that this workspace has evicted. Another tab may keep one, and would download it again without end.
-    pub(super) evicted: RefCell<BTreeSet<DocumentName>>,
+    /// How often this workspace has evicted each document since it last kept it.
+    pub(super) evictions: RefCell<BTreeMap<DocumentName, u64>>,
 }
 
 impl<S: Shell> Workspace<S> {
@@ -137,7 +137,7 @@ impl<S: Shell> Workspace<S> {
         if !choices.is_empty() {
             let sharing = self.sharing_listing();
             for (name, is_kept) in &mut choices {
-                self.rows.evicted.borrow_mut().remove(name);
+                self.rows.evictions.borrow_mut().remove(name);
                 *is_kept = sharing.iter().any(|it| it.is_kept(name));
             }
             (self.client).update(|core| core.keep_documents(&self.prefix, choices));
