@@ -154,7 +154,10 @@ impl World {
             .filter(|_| !device.host.disk.has_new_removals())
         {
             let journaled = &mut self.monitor.watches[index].journaled;
-            for shown in std::mem::take(journaled.entry(name.clone()).or_default()) {
+            let versions = journaled.entry(name.clone()).or_default();
+            // A download that was stored while the document was being read is checked once the document has it.
+            let due = versions.extract_if(.., |it| doc.version().includes(&it.version));
+            for shown in due.collect::<Vec<_>>() {
                 found.extend(match journal.at(&shown.version) {
                     Ok(past) => self.wrong_past(name, (&shown, &Shown::of(&past)), doc.version()),
                     Err(_) => Some(Kind::JournalGap),
