@@ -25,6 +25,7 @@ use tokio::sync::{Semaphore, watch};
 
 pub(crate) use self::database::DatabaseTable;
 use self::fields::Omissions;
+pub(crate) use self::fields::split_omitted;
 pub(crate) use self::table::Table;
 use crate::builds::{BuildError, Builds};
 use crate::pipeline::catalog_queue::{CatalogQueue, FieldsAnswer, FieldsQuestion};
@@ -44,6 +45,8 @@ pub(crate) struct Catalog {
     pub(crate) queue: Arc<CatalogQueue>,
     /// The key and the head, as this relay last saw them.
     news: watch::Sender<([u8; 32], u64)>,
+    /// How many of the queue's [additions](CatalogQueue::additions) the rows cover. It is `None` during a pass over all documents.
+    covered: watch::Sender<Option<u64>>,
     omissions: Omissions,
     /// One permit for each running [blocking call](Self::blocking).
     running: Arc<Semaphore>,
@@ -70,6 +73,7 @@ impl Catalog {
             encrypted,
             queue,
             news: watch::Sender::default(),
+            covered: watch::Sender::default(),
             omissions: Omissions::default(),
             running: Arc::new(Semaphore::new(task::CALLS_MAX as usize)),
         })

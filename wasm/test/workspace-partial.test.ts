@@ -1,6 +1,6 @@
 import { randomBytes } from "node:crypto";
 import { writeFileSync } from "node:fs";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
 import { workspace } from "driftwood-sync";
 import "driftwood-sync/attachments";
@@ -107,6 +107,9 @@ test("an offline edit of a document that the device lacks keeps its row, also af
     issue.map("meta").set(key, true);
     expect([ben.summaries().get("issues/3"), ben.isStored("issues/3")]).toEqual([row, false]);
     await issue.close();
+    for (const call of [ben.read, ben.delete])
+      await expect(call("issues/3")).rejects.toMatchObject({ code: "OFFLINE" });
+    await expect(ben.update(["issues/3"], () => undefined)).rejects.toMatchObject({ code: "UPDATE_FAILED" });
     await ben.close();
     ben = await join(options);
     expect([ben.summaries().get("issues/3"), ben.isStored("issues/3")]).toEqual([row, false]);
@@ -137,6 +140,17 @@ test("erased, deleted and purged fields leave the device's storage", async () =>
   expect(dump(folder)).not.toContain("secret-");
 });
 
+test("a document with too large fields is downloaded for its row", async () => {
+  const { join, edit, relay } = await team();
+  const title = "x".repeat(5_000);
+  await edit("issues/1", (issue) => issue.map("meta").set("title", title));
+  const ben = await join(PARTIAL);
+  await ben.synced();
+  expect(ben.summaries().get("issues/1").meta.title).toBe(title);
+  const { changes, more } = JSON.parse((await relay.request("/api/changes?prefix=issues/1", tokenOf("ben"))).text);
+  expect([changes, more]).toEqual([[expect.objectContaining({ fields: {}, omitted: ["meta"] })], false]);
+});
+
 test("a token gets only the rows that it may read", async () => {
   const { join } = await team();
   const token = tokenOf("ben", "read", { docs: [{ name: "issues/2", right: "read" }] });
@@ -148,7 +162,14 @@ test("a keep function is refused without fields, and works once the relay has so
   const options = { ...PARTIAL, namespace: "ben", storage: fileStorage(temporaryFolder()) };
   await expect(join(options)).rejects.toMatchObject({ code: "FIELDS_UNAVAILABLE" });
   writeFileSync(file, rulesFor("meta"));
-  await expect.poll(async () => (await join(options)).summaries().size).toBe(6);
+  const ben = await vi.waitFor(() => join(options), { timeout: 60_000 });
+  await ben.synced();
+
+  writeFileSync(file, "documents = []");
+  await expect.poll(() => ben.status.refusal?.code).toBe("FIELDS_UNAVAILABLE");
+  expect([ben.status.loaded, ben.summaries().size]).toEqual([true, 6]);
+  await ben.close();
+  expect(stored(await join(options))).toEqual(["issues/0"]);
 });
 
 test.each([
@@ -174,7 +195,12 @@ test("eviction takes the least recently used copies with their files, and keeps 
   await ben.synced();
   expect(dump(folder)).toContain("the content of a file");
   for (const name of ["issues/2", "issues/3", "issues/4", "issues/2"]) await ben.read(name);
+  await ben.synced();
+  const changed = vi.fn();
+  ben.on("change", changed);
   await expect.poll(() => stored(ben)).toEqual(["issues/0", "issues/2", "issues/4"]);
+  await ben.synced();
+  expect(changed).not.toHaveBeenCalled();
   expect([ben.summaries().size, dump(folder).includes("the content of a file")]).toEqual([6, false]);
   expect((await ben.read("issues/1")).meta.title).toBe("issues/1");
 });

@@ -73,11 +73,12 @@ async function* readFeed<F>(
 
 /** The relay has a cursor only for the end of a page. The earlier changes carry that of its start, so resuming repeats the page. */
 function changesOf<F>(page: Page, start: string): FeedChange<F>[] {
-  return page.changes.map(({ name, version, state, fields }, index) => ({
+  return page.changes.map(({ name, version, state, fields, omitted }, index) => ({
     name,
     state,
     version: version ?? undefined,
     fields: untag(fields) as Partial<F> | undefined,
+    ...(omitted && { omitted }),
     cursor: index === page.changes.length - 1 ? page.next : start,
   }));
 }

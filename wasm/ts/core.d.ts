@@ -268,9 +268,9 @@ export interface WorkspaceSink {
 
 export type RawHiddenEdit = [document: string, path: (string | number)[], kind: RawKind, content: import("./types.js").Value, isOwn: boolean];
 
-export type WorkspaceAction = "store" | "read" | "edit" | "create" | "delete" | "discard" | "restore" | "recover";
-/** A local copy. Its owner is `null` for a guest, and `undefined` if the copy is open and not stored. `isUnsynced` says that it has never had a relay's state. */
-export type CopyInfo = [name: string, owner: string | null | undefined, version: Uint8Array, bytes: number, content: unknown, isUnsynced?: boolean];
+export type WorkspaceAction = "store" | "read" | "edit" | "create" | "delete" | "discard" | "restore" | "recover" | "download";
+/** A local copy. Its owner is `null` for a guest, and `undefined` if the copy is open and not stored. A fragment has only edits that were made before the download of a listed document. */
+export type CopyInfo = [name: string, owner: string | null | undefined, version: Uint8Array, bytes: number, content: unknown, isFragment?: boolean];
 /** The index row of a copy at a version. */
 export type IndexWrite = [name: string, owner: string | null, version: Uint8Array, row: string];
 
@@ -341,6 +341,7 @@ export class RawWorkspace {
   emitEntries(all: boolean): void;
   setPartial(hasRows: boolean, cacheBytes: number | undefined): void;
   isStored(name: string): boolean;
+  isFragment(name: string): boolean;
   selection(): string | undefined;
   updateRows(): Promise<void>;
   runLoop(keepsAll: boolean): void;

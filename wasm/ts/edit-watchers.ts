@@ -2,7 +2,7 @@
 import type { Session } from "./session.js";
 import type { Doc } from "./types.js";
 
-export type EditedDocument = Pick<Doc, "name" | "status" | "toJSON" | "version">;
+export type EditedDocument = Pick<Doc, "name" | "toJSON" | "version">;
 
 export interface EditWatcher {
   /** Called in the middle of each local write, so it must not read the document's content. */

@@ -156,7 +156,9 @@ export function useSummaries<T>(workspace: Pick<Workspace<unknown, T>, "on" | "s
 
 /** Whether this device has a copy of a workspace's document. A download or an eviction changes no summary, so {@link useSummaries} does not report it. */
 export function useStored(workspace: Pick<Workspace, "on" | "isStored">, name: string): boolean {
-  return useWorkspaceValue(workspace, "change", () => workspace.isStored(name));
+  const get = (): boolean => workspace.isStored(name);
+  useWorkspaceValue(workspace, "status", get);
+  return useWorkspaceValue(workspace, "change", get);
 }
 
 /** A workspace's connection state, counts and download progress. */

@@ -13,6 +13,10 @@ use crate::util::json::{self, Shape, TextFormat, TreeFormat, ValueFormat};
 
 const BYTES_MAX: usize = 4 << 10;
 
+/// Incomplete fields are wrapped in `{"$omitted":[root, …],"$rest":fields}`. No JSON string can contain the second separator.
+const OMITTED: &str = "{\"$omitted\":";
+const REST: &str = ",\"$rest\":";
+
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 const SHAPE: Shape = Shape {
@@ -40,9 +44,19 @@ pub(super) fn of<'a>(doc: &Doc, selection: &Selection<'a>) -> (String, Vec<&'a s
         }
         match (0..members.len()).max_by_key(|&it| members[it].1.len()) {
             Some(largest) if fields.len() > BYTES_MAX => omitted.push(members.remove(largest).0),
-            _ => return (fields, omitted),
+            _ if omitted.is_empty() => return (fields, omitted),
+            _ => {
+                let names = Json::from(&*omitted);
+                return (format!("{OMITTED}{names}{REST}{fields}}}"), omitted);
+            }
         }
     }
+}
+
+/// Returns the JSON of the omitted roots and that of the others, if the fields are incomplete.
+pub(crate) fn split_omitted(fields: &str) -> Option<(&str, &str)> {
+    let inner = fields.strip_prefix(OMITTED)?.strip_suffix('}')?;
+    inner.split_once(REST)
 }
 
 /// Warns of omitted roots, at most once a minute.

@@ -50,6 +50,7 @@ pub(crate) struct Pass {
 impl Catalog {
     /// Updates the changed rows, and continues the pass. Returns the time that the former took. Blocks.
     pub(crate) fn step(&self, pass: &mut Pass) -> Result<Duration> {
+        let additions = self.queue.additions();
         let (rules, mut changed) = (self.queue.rules(), self.queue.take_changed());
         let begun = monotonic();
         let swept = self.table.sweep(&*self.store).map(|it| changed.extend(it));
@@ -74,8 +75,19 @@ impl Catalog {
         if pass.reason.replace((header.key, checksum)) != Some((header.key, checksum)) {
             pass.from = (header.checked_rules != Some(checksum)).then(String::new);
         }
+        if pass.from.is_some() {
+            self.covered.send_replace(None);
+        }
         self.continue_pass(&rules, pass)?;
+        (self.covered).send_replace(pass.from.is_none().then_some(additions));
         Ok(took)
+    }
+
+    /// Returns whether the rows cover so many of the queue's additions, after waiting for that at most this long.
+    pub(crate) async fn covers(&self, additions: u64, patience: Duration) -> bool {
+        let mut covered = self.covered.subscribe();
+        let wait = covered.wait_for(|it| *it >= Some(additions));
+        timeout(patience, wait).await.is_ok()
     }
 
     fn continue_pass(&self, rules: &Rules, pass: &mut Pass) -> Result<()> {

@@ -134,6 +134,7 @@ fn the_largest_roots_are_left_out_of_large_fields() {
             it.text("labels").insert(0, &"l".repeat(labels))
         });
         let fields = fields(&catalog, &text, digest).expect("fields");
+        let fields = fields.get("$rest").unwrap_or(&fields);
         let roots: Vec<_> = fields.as_object().expect("an object").keys().collect();
         assert_eq!(roots, ["labels", "meta"][..kept]);
     }

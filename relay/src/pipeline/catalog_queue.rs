@@ -1,6 +1,7 @@
 //! The work that the event loop collects for the catalog: changed documents, and the listings that wait for it.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use driftwood_sync::{DocumentName, LinkId};
@@ -41,6 +42,8 @@ pub(crate) struct FieldsAnswer {
 pub(crate) struct CatalogQueue {
     rules: Mutex<Arc<Rules>>,
     changed: Mutex<BTreeSet<DocumentName>>,
+    /// The number of times that work was added.
+    additions: AtomicU64,
     questions: Mutex<VecDeque<FieldsQuestion>>,
     searches: Mutex<VecDeque<Search>>,
     pub(crate) on_search: Notify,
@@ -59,11 +62,13 @@ impl CatalogQueue {
 
     pub(crate) fn set_rules(&self, rules: Arc<Rules>) {
         *lock(&self.rules) = rules;
+        self.additions.fetch_add(1, Ordering::SeqCst);
         self.on_change.notify_one();
     }
 
     pub(crate) fn add(&self, name: &DocumentName) {
         if lock(&self.changed).insert(name.clone()) {
+            self.additions.fetch_add(1, Ordering::SeqCst);
             self.on_change.notify_one();
         }
     }
@@ -72,6 +77,11 @@ impl CatalogQueue {
         for name in names {
             self.add(name);
         }
+    }
+
+    /// Returns a number that grows with each changed document and each change of the rules.
+    pub(crate) fn additions(&self) -> u64 {
+        self.additions.load(Ordering::SeqCst)
     }
 
     pub(crate) fn take_changed(&self) -> BTreeSet<DocumentName> {

@@ -119,6 +119,13 @@ impl RawWorkspace {
         document_name(name).is_ok_and(|name| self.0.client.document(&name).is_some())
     }
 
+    /// Whether a listed document is open, and has not been downloaded.
+    #[wasm_bindgen(js_name = isFragment)]
+    pub fn is_fragment(&self, name: &str) -> bool {
+        let document = (document_name(name).ok()).and_then(|it| self.0.client.document(&it));
+        document.is_some_and(|it| self.0.is_fragment(&it))
+    }
+
     /// Whether the listing knows of a local copy. The index follows a moment later.
     #[wasm_bindgen(js_name = isStored)]
     pub fn is_stored(&self, name: &str) -> bool {
@@ -273,6 +280,7 @@ impl RawWorkspace {
             "edit" => Task::Prepare(Purpose::Edit),
             "create" => Task::Create,
             "recover" => Task::Recover,
+            "download" => Task::Exchange,
             _ => Task::Store,
         };
         let workspace = self.0.clone();

@@ -13,7 +13,10 @@ const REQUEST_TIMEOUT_MS = 60_000;
 const FINAL_CODES: Readonly<Record<number, string>> = { 400: "BAD_REQUEST", 401: "UNAUTHENTICATED", 403: "FORBIDDEN" };
 
 export interface Page {
-  readonly changes: readonly (Pick<FeedChange, "name" | "state"> & { version: string | null; fields?: unknown })[];
+  readonly changes: readonly (Pick<FeedChange, "name" | "state" | "omitted"> & {
+    version: string | null;
+    fields?: unknown;
+  })[];
   readonly next: string;
   readonly more: boolean;
 }

@@ -7,7 +7,7 @@ export interface LocalCopy {
   readonly revision: number;
   readonly bytes: number;
   readonly summary: unknown;
-  /** Whether it has only edits that were made before the document's download. Its summary is that of the relay's fields. */
+  /** Whether it has only edits that were made before the document's download. The relay's row then takes precedence. */
   readonly isFragment?: boolean | undefined;
 }
 
@@ -73,16 +73,9 @@ export class Catalog {
     return this.live.has(name) ? this.#summaryOf(name) : undefined;
   }
 
-  /** The summary that stays if an edit comes before the document's download; `undefined` if the relay has listed no fields. */
-  fragmentSummary(name: string): unknown {
-    const copy = this.copies.get(name);
-    if (copy !== undefined && !copy.isFragment) return undefined;
-    return this.#rows.get(name) ?? copy?.summary;
-  }
-
   #summaryOf(name: string): unknown {
     const copy = this.copies.get(name);
-    return copy === undefined ? this.#rows.get(name) : copy.summary;
+    return copy === undefined || copy.isFragment ? (this.#rows.get(name) ?? copy?.summary) : copy.summary;
   }
 
   /** Applies an entry of the listing. */
@@ -121,7 +114,9 @@ export class Catalog {
 
   setCopy(name: string, copy: LocalCopy | undefined): void {
     const [old, before] = [this.copies.get(name), this.#summaryOf(name)];
-    if (old?.revision !== copy?.revision) this.#touch(name);
+    // An eviction changes nothing in the document. An app that reads each changed one would download it again.
+    const isEviction = copy === undefined && this.#rows.has(name);
+    if (old?.revision !== copy?.revision && !isEviction) this.#touch(name);
     this.bytes += (copy?.bytes ?? 0) - (old?.bytes ?? 0);
     if (this.live.has(name)) this.stored += Number(copy !== undefined) - Number(old !== undefined);
     if (copy === undefined) {

@@ -83,14 +83,8 @@ export class LocalIndex {
     this.#prepared.delete(name);
     let copy = this.catalog.copies.get(name) ?? { revision: hash(document.version()), bytes: 0, summary: undefined };
     try {
-      const row = this.catalog.fragmentSummary(name);
-      const listed = row === undefined || document.status.loaded ? undefined : row;
-      if (this.summarizer.exists)
-        copy = {
-          ...copy,
-          summary: listed ?? this.#summarize(document.toJSON(), name),
-          isFragment: listed !== undefined,
-        };
+      copy = { ...copy, isFragment: this.raw.isFragment(name) };
+      if (this.summarizer.exists) copy = { ...copy, summary: this.#summarize(document.toJSON(), name) };
     } catch {
       // The update reports the failure.
     }
@@ -188,7 +182,13 @@ export class LocalIndex {
       number,
       StoredRow,
     ][]) {
-      rows.set(names[index]!, { version: versions.subarray(start, end), bytes, summarizer, summary, isFragment });
+      rows.set(names[index]!, {
+        version: versions.subarray(start, end),
+        bytes,
+        summarizer,
+        summary: isFragment ? (summary ?? undefined) : summary,
+        isFragment,
+      });
       start = end;
     }
     return rows;
@@ -215,19 +215,18 @@ export class LocalIndex {
     return rows;
   }
 
-  #makeRow([name, owner, version, bytes, content, isUnsynced]: CopyInfo, writes: IndexWrite[]): Row {
+  #makeRow([name, owner, version, bytes, content, isFragment]: CopyInfo, writes: IndexWrite[]): Row {
     const stored: StoredRow = [bytes, this.summarizer.id];
     const violation = this.catalog.hides(name) ? undefined : this.schema?.review(name, content);
     if (violation !== undefined) this.sink.error(violation);
     try {
-      const listed = isUnsynced ? this.catalog.fragmentSummary(name) : undefined;
-      const summary = listed ?? this.#summarize(content, name);
+      const summary = this.#summarize(content, name);
       if (summary !== undefined) stored.push(summary);
-      if (listed !== undefined) stored.push(true);
     } catch (cause) {
       stored[1] = 0;
       this.sink.error(cause);
     }
+    if (isFragment) stored[3] = true;
     if (owner !== undefined) writes.push([name, owner, version, JSON.stringify(stored)]);
     return { version, bytes, summarizer: stored[1], summary: stored[2], isFragment: stored[3] };
   }

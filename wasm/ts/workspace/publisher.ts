@@ -153,7 +153,8 @@ export class Publisher implements WorkspaceSink {
     if (this.#rows !== undefined) await untilPoisoned(this.raw.updateRows());
     if ((access ?? listing ?? this.#rows) !== undefined) {
       this.checkOpen();
-      const failure = this.#missingFields();
+      // A mistake in the relay's rules must not lock a user out of the documents on this device.
+      const failure = this.catalog.copies.size > 0 ? undefined : this.#missingFields();
       if (failure !== undefined) await this.close().finally(() => Promise.reject(failure));
       this.publish();
     }
@@ -378,7 +379,9 @@ export class Publisher implements WorkspaceSink {
       persistent: raw.persistent,
       switchedOff: raw.switchedOff,
       synced: isSettled && this.#failure(syncState, outcome) === undefined,
-      loaded: raw.loaded && (raw.filled || !this.summarizer.exists || this.holding.keep === "opened"),
+      loaded:
+        raw.loaded &&
+        (raw.filled || missing !== undefined || !this.summarizer.exists || this.holding.keep === "opened"),
       documents: live.size,
       stored,
       unsent: outcome.unsent.length,

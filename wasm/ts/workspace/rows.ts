@@ -62,8 +62,13 @@ export class Rows {
   #update(name: string, fields: object | 0 | null): boolean {
     const { catalog } = this;
     if (catalog.hides(name)) return false;
+    if (fields && "$omitted" in fields) {
+      // The fields are too large for the relay's list, so only a copy can give the row.
+      catalog.setRow(name, undefined);
+      return catalog.live.has(name);
+    }
     // After a change of the relay's rules, a row stays until its new fields arrive.
-    if (fields !== null || !catalog.live.has(name)) {
+    if ((fields !== null && !this.summarizer.selection?.isEmpty) || !catalog.live.has(name)) {
       let summary: unknown;
       try {
         summary = fields ? this.summarizer.ofFields(untag(fields) as object, name) : undefined;

@@ -115,7 +115,7 @@ export interface Workspace<S = DocSnapshot, T = never> {
   /** The sorted names of the deleted documents, which {@link restore} can bring back. Discarded and expired ones are not among them. Returns the same array until it changes. */
   deletedNames(): readonly string[];
   has(name: string): boolean;
-  /** Whether this device has a copy, so that the document opens offline. The `change` event reports when that changes. */
+  /** Whether this device has a copy, so that the document opens offline. The `status` event follows when that changes. */
   isStored(name: string): boolean;
   /** The summaries of the listed documents that are on this device, or of all with a `keep` function. They include this tab's latest edits. Returns the same map until one changes. */
   summaries(): ReadonlyMap<string, T>;

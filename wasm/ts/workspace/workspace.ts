@@ -245,11 +245,15 @@ function facade<S, T>(
       if (!["FORBIDDEN", "PURGED", "LIMIT_NAME"].includes(asDriftwoodError(error).code)) throw error;
     }
   };
+  const isFragment = (name: string): boolean => publisher.currentCatalog.copies.get(name)?.isFragment === true;
+  /** Downloads the rest of a document that was edited before its download, so that no call takes those edits for all of it. */
+  const complete = (name: string): Promise<unknown> => guardedAsync(() => raw.run(name, "download"));
   const run = (name: string, action: WorkspaceAction, reserved?: RawCall): Promise<boolean> =>
     inTurn(
       name,
       "write",
       async () => {
+        if (isFragment(name)) await complete(name);
         const hasChanged = await guardedAsync(() => raw.run(name, action));
         if (action === "discard") {
           await publisher.attachments?.discarded(name);
@@ -263,7 +267,10 @@ function facade<S, T>(
     );
   /** Downloads a document if the use needs that. The driver decides, and rejects if the use must not proceed. */
   const prepare = (name: string, purpose: "read" | "edit" | "create"): Promise<unknown> =>
-    downloading(name, () => guardedAsync(() => raw.run(name, purpose)));
+    downloading(name, async () => {
+      if (isFragment(name)) await complete(name);
+      return guardedAsync(() => raw.run(name, purpose));
+    });
   /** Runs work that may download a document. */
   const downloading = async <R>(name: string, work: () => Promise<R>): Promise<R> => {
     const wasDeleted = catalog.deleted.has(name);
@@ -297,7 +304,9 @@ function facade<S, T>(
     call: (names) => raw.call(names.filter(isMember), true),
     functions: publisher.functions,
     isLight: (name) =>
-      (catalog.copies.get(name)?.bytes ?? 0) <= DRAFT_BYTES_MAX && !publisher.attachments?.unsent.includes(name),
+      (catalog.copies.get(name)?.bytes ?? 0) <= DRAFT_BYTES_MAX &&
+      !catalog.copies.get(name)?.isFragment &&
+      !publisher.attachments?.unsent.includes(name),
     async open(name, isFresh, aborted) {
       check(name);
       return openChecked(name, { waitForDownload: false }, async () => {

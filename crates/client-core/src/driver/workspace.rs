@@ -136,6 +136,14 @@ impl<S: Shell> Workspace<S> {
             .workspace_covers(&self.prefix, name.as_str())
     }
 
+    /// Returns whether the relay's listing has a document, also while the stored listing is being loaded.
+    pub fn is_listed(&self, name: &DocumentName) -> bool {
+        let (node, staged) = (self.client.node(), self.staged.borrow());
+        let entry =
+            (node.workspace_entry(&self.prefix, name)).or_else(|| staged.as_ref()?.get(name));
+        entry.is_some_and(WorkspaceEntry::is_listed)
+    }
+
     pub(super) fn has_ended(&self) -> bool {
         self.has_ended.get()
     }

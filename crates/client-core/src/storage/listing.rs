@@ -28,6 +28,7 @@ use crate::driver::{Workspace, part_of};
 const PLAIN: u8 = 0;
 const OMITS_DIGEST: u8 = 1;
 const HAS_FIELDS: u8 = 2;
+const HAS_FIELDS_OF_COPY: u8 = 3;
 /// A transaction ends after this many bytes, so that compressing them does not block the page.
 const TRANSACTION_BYTES: usize = 256 << 10;
 
@@ -45,6 +46,7 @@ fn encode(entry: &WorkspaceEntry, is_downloading: bool) -> Entry {
     // The workspace learns of the copies from their heads.
     stored.set_stored(&VersionVector::new());
     out.byte(match fields {
+        Some(_) if is_derived && entry.is_stored() => HAS_FIELDS_OF_COPY,
         Some(_) => HAS_FIELDS,
         None if is_derived => {
             stored.set_listed_digest(0);
@@ -166,8 +168,9 @@ pub(super) fn decode(row: &[u8], digest_of: &dyn Fn(&DocumentName) -> u64) -> Op
         let mut entry = WorkspaceEntry::decode(name, input.bytes().ok()?).ok()?;
         match form {
             OMITS_DIGEST => entry.set_listed_digest(digest_of(entry.name())),
-            HAS_FIELDS => {
-                entry.set_fields(str::from_utf8(input.raw(input.remaining()).ok()?).ok()?);
+            HAS_FIELDS | HAS_FIELDS_OF_COPY => {
+                let fields = str::from_utf8(input.raw(input.remaining()).ok()?).ok()?;
+                entry.set_fields(fields, form == HAS_FIELDS_OF_COPY);
             }
             _ => {}
         }

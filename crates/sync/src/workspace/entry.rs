@@ -104,6 +104,8 @@ pub struct WorkspaceEntry {
     /// If the document is purged, the epoch of the relay that said so.
     pub(super) purge_epoch: Option<u64>,
     pub(super) fields: Option<Arc<str>>,
+    /// Whether the local copy has ever equalled the listed version. Otherwise it may be only an edit that preceded the download.
+    was_current: bool,
 }
 
 impl WorkspaceEntry {
@@ -116,6 +118,7 @@ impl WorkspaceEntry {
             forbidden: false,
             purge_epoch: None,
             fields: None,
+            was_current: false,
         }
     }
 
@@ -204,14 +207,22 @@ impl WorkspaceEntry {
         self.fields.as_ref()
     }
 
-    /// The fields to persist. There are none while the local copy differs from the listed one, because it may have erased them.
+    /// The fields to persist. There are none while a downloaded copy differs from the listed one, because it may have erased them.
     pub fn stored_fields(&self) -> Option<&Arc<str>> {
-        self.fields().filter(|_| !self.is_stale(Keep::Opened))
+        self.fields()
+            .filter(|_| !(self.was_current && self.is_stale(Keep::Opened)))
     }
 
-    /// Restores the [persisted fields](Self::stored_fields).
-    pub fn set_fields(&mut self, fields: &str) {
+    /// Restores the [persisted fields](Self::stored_fields), and whether the local copy equalled their version.
+    pub fn set_fields(&mut self, fields: &str, was_current: bool) {
         self.fields = self.is_listed().then(|| fields.into());
+        self.was_current = was_current;
+    }
+
+    /// Call it after each change of the local or the listed version.
+    pub(super) fn note_versions(&mut self) {
+        self.was_current = (self.local)
+            .is_some_and(|it| self.was_current || self.listed_digest() == Some(it.digest));
     }
 
     /// Records the version that this device stores. The empty version means no copy.
@@ -282,6 +293,7 @@ impl WorkspaceEntry {
             forbidden: flags & 1 != 0,
             purge_epoch,
             fields: None,
+            was_current: false,
         })
     }
 
@@ -310,8 +322,9 @@ impl WorkspaceEntry {
         let is_discarded_by_relay =
             self.is_discarded() && self.local.is_none_or(|it| !it.discarded);
         let flags = u64::from(self.is_read_only()) << 1 | u64::from(is_discarded_by_relay);
-        let hash =
-            |it: &Arc<str>| HashKey([0, 1]).item(&self.name, siphash([0, 0], 0, it.as_bytes()));
+        // The persisted form also says whether the copy is current.
+        let key = HashKey([(!self.is_stale(Keep::All)).into(), 1]);
+        let hash = |it: &Arc<str>| key.item(&self.name, siphash([0, 0], 0, it.as_bytes()));
         let standing = match state {
             DocumentState::Absent => 0,
             DocumentState::Live | DocumentState::Deleted if self.is_stored() && flags == 0 => 0,

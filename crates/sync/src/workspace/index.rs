@@ -75,7 +75,8 @@ pub(crate) struct Index {
 
 impl Index {
     /// Adds a persisted entry without reporting a change.
-    pub(super) fn load(&mut self, entry: WorkspaceEntry) {
+    pub(super) fn load(&mut self, mut entry: WorkspaceEntry) {
+        entry.note_versions();
         let is_kept = self.is_kept(entry.name());
         self.totals.count(&entry, is_kept, 1);
         if let Some(duplicate) = self.entries.insert(entry.name().clone(), entry) {

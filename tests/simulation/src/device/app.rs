@@ -247,7 +247,7 @@ impl Shell {
             workspace.start();
             match workspace.client.profile {
                 Profile::Browser if workspace.partial.get().has_rows => {
-                    workspace.run_loop(Keep::Opened)
+                    workspace.run_loop(Keep::Opened);
                 }
                 Profile::Browser => workspace.run_loop(Keep::All),
                 Profile::Native => workspace.set_leading(Some(Keep::All)),

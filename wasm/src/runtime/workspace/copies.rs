@@ -183,7 +183,13 @@ impl Workspace {
             loaded.merged.values().sum(),
         );
         let info = self.describe(&id, bytes, &loaded.doc, with_content);
-        Ok(info.inspect(|it| it.set(5, acks.relay.is_empty().into())))
+        Ok(info.inspect(|it| it.set(5, (acks.relay.is_empty() && self.is_listed(name)).into())))
+    }
+
+    /// Returns whether an open document has at most the edits that were made before its download.
+    pub(crate) fn is_fragment(&self, document: &Document) -> bool {
+        let is_loaded = document.progress().is_loaded;
+        !is_loaded && self.is_listed(&document.name)
     }
 
     fn describe_open(&self, document: &Document, with_content: bool) -> Option<Array> {
@@ -194,7 +200,7 @@ impl Workspace {
         if let Some(info) = info.as_ref().filter(|_| !document.persistent.get()) {
             info.set(1, JsValue::UNDEFINED);
         }
-        info.inspect(|it| it.set(5, (!document.progress().is_loaded).into()))
+        info.inspect(|it| it.set(5, self.is_fragment(document).into()))
     }
 
     pub(super) fn describe(
