@@ -124,7 +124,8 @@ test("dropping the work of a revoked document deletes its unsent file", async ()
   ben.map("files").set("plan", await ben.attach(new Blob(["Pier 3"])));
   ben.setToken(WITHOUT_ACCESS);
   ben.offline(false);
-  await errorOf(ben);
+  // The file's own refusal can be the first error.
+  await new Promise((resolve) => ben.on("error", (error) => Object.keys(ben.toJSON()).length === 0 && resolve(error)));
   await (await refused({ ...options, token: WITHOUT_ACCESS }))[0]!.drop();
   expect([await list(options), await unsent(options)]).toEqual([[], []]);
 });
