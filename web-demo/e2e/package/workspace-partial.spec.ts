@@ -39,7 +39,7 @@ test("two tabs share rows and copies, and an eviction spares the other tab's ope
   await expect.poll(() => stored(tab)).toContain("notes/c");
   for (const each of [tab, sibling]) await expect.poll(() => stored(each)).toEqual(["notes/a", "notes/b"]);
 
-  await relay.stop();
+  await relay.kill();
   await sibling.run(() => note.text("body").insert(4, "ed").saved("local"));
   await tab.reload();
   await openPartial(tab, options);
