@@ -247,6 +247,8 @@ export class LocalIndex {
     if (this.signal.aborted) return;
     // One zero byte encodes the empty version.
     this.raw.setStored(name, row?.version ?? new Uint8Array(1), isNew);
+    // Once the catalog has lost the copy, it would take the entry's change for a remote edit.
+    if (row === undefined && this.catalog.copies.has(name)) this.raw.emitEntries(false);
     this.#list(name, row);
   }
 
