@@ -125,7 +125,7 @@ test("dropping the work of a revoked document deletes its unsent file", async ()
   ben.setToken(WITHOUT_ACCESS);
   ben.offline(false);
   // The file's own refusal can be the first error.
-  await new Promise((resolve) => ben.on("error", (error) => Object.keys(ben.toJSON()).length === 0 && resolve(error)));
+  await new Promise<void>((resolve) => ben.on("error", () => Object.keys(ben.toJSON()).length === 0 && resolve()));
   await (await refused({ ...options, token: WITHOUT_ACCESS }))[0]!.drop();
   expect([await list(options), await unsent(options)]).toEqual([[], []]);
 });

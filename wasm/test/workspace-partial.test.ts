@@ -107,8 +107,8 @@ test("an offline edit of a document that the device lacks keeps its row, also af
     issue.map("meta").set(key, true);
     expect([ben.summaries().get("issues/3"), ben.isStored("issues/3")]).toEqual([row, false]);
     await issue.close();
-    for (const call of [ben.read, ben.delete])
-      await expect(call("issues/3")).rejects.toMatchObject({ code: "OFFLINE" });
+    for (const method of ["read", "delete"] as const)
+      await expect(ben[method]("issues/3")).rejects.toMatchObject({ code: "OFFLINE" });
     await expect(ben.update(["issues/3"], () => undefined)).rejects.toMatchObject({ code: "UPDATE_FAILED" });
     await ben.close();
     ben = await join(options);

@@ -47,6 +47,7 @@ fn subscribed(count: usize) -> World {
     world.call(BOB, |node, now| {
         (node.open_workspace(now, PREFIX, interest, Listing::default())).collect()
     });
+    world.connect_all();
     world.run(Duration::from_secs(1));
     world
 }
