@@ -589,7 +589,7 @@ contract("revocation: a note leaves the listing with the right to it, and return
   for (const name of [B, A]) await author.write(name, "later ");
   await author.synced();
   await becomes(() => app.texts(A), [`later ${A}`]);
-  assert.deepEqual(await app.texts(B), [B]);
+  await becomes(() => app.texts(B), [""]);
 
   await app.call("token", { token: tokenFor() });
   await app.reaches({ ...SYNCED, listed: [A, B] });
