@@ -136,7 +136,10 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 26
-          registry-url: https://registry.npmjs.org
+      - name: Read the token of npm's default registry from the environment
+        run: |
+          registry=$(npm config get registry)
+          npm config set "${registry#*:}:_authToken" '${NODE_AUTH_TOKEN}'
       - run: cargo build --locked --package xtask
       - uses: actions/download-artifact@v8
         with:
