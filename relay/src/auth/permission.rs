@@ -13,7 +13,7 @@ pub(crate) struct Permission {
     pub(crate) history: Option<bool>,
 }
 
-/// What a request requires of one of the caller's grants.
+/// The permission that one of the caller's grants must have for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Need {
     Level(Right),

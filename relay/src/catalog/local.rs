@@ -6,7 +6,7 @@
 //! row          = str name ‖ varint number ‖ u64 digest ‖ varint state ‖ varint selection ‖ str fields
 //! ```
 //!
-//! The file is synced before a number leaves this module. A damaged file starts anew with another key, which voids all cursors.
+//! The file is synced before a number leaves this module. A damaged file is recreated with a new key, which invalidates all cursors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -75,7 +75,7 @@ struct RowState {
     page_len: usize,
 }
 
-/// What a subscriber has yet to receive.
+/// The entries and documents that have not been sent to a subscriber.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     /// The hashes of the entries that are in the client's listing but not in the relay's. `Some` until the first

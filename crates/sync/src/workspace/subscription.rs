@@ -36,7 +36,7 @@ const KEY_TRIAL_TIME: Duration = Duration::from_secs(15);
 /// How long the trial waits for downloads to be switched on. A tab does that once it is elected, which can follow the listing.
 const ELECTION_TIME: Duration = Duration::from_secs(1);
 
-/// What a client wants of a workspace.
+/// A client's settings for the downloads and the listing of a workspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Interest {
     /// Which documents it stores.
