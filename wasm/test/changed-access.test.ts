@@ -1,8 +1,19 @@
 /** A user's rights change while a device holds documents. */
+import { setImmediate } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 
 import "driftwood-sync/attachments";
-import { type Doc, list, open, type OpenOptions, refused, unsent, type Workspace, workspace } from "driftwood-sync";
+import {
+  type Doc,
+  list,
+  onRefused,
+  open,
+  type OpenOptions,
+  refused,
+  unsent,
+  type Workspace,
+  workspace,
+} from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
 
 import { temporaryFolder } from "./folders.js";
@@ -81,6 +92,43 @@ test.each(["stored", "memory"])(
     await expect(denied!.retry()).rejects.toMatchObject({ code: "FORBIDDEN" });
     await (await refused(options))[0]!.retry();
     await expect.poll(() => content(name)).toEqual({ meta: { author: "ada", title: "Ferry" }, body: "Unsent" });
+  },
+);
+
+test.each(Array.from({ length: 12 }, (_, index) => index + 1))(
+  "a copy is removed and its work announced if the app closes it during transaction %i after the denial",
+  async (count) => {
+    const prefix = `issues/closing-${count}/`;
+    const { name } = await issue(prefix);
+    const files = fileStorage(temporaryFolder());
+    let onTransaction = () => undefined;
+    const connect = async (namespace) => {
+      const connection = await files.open(namespace);
+      const transact = async (run) => {
+        await onTransaction();
+        await connection.transact(run);
+      };
+      return { ...connection, transact };
+    };
+    const all = await started(prefix, device("ben", { storage: { name: files.name, open: connect } }));
+    const doc = await all.open(name);
+    await all.synced();
+    all.offline(true);
+    await doc.text("body").insert(0, "Unsent").saved("local");
+    let [shown, left] = [undefined, count];
+    const announced = [];
+    onTestFinished(onRefused(all, (entries) => (shown = entries)));
+    all.on("refused", (entry) => announced.push(entry));
+    for (const source of [all, doc]) source.on("error", () => undefined);
+    await expect.poll(() => shown).toEqual([]);
+    onTransaction = async () => {
+      if (doc.status.access === "none" && --left === 0) void doc.close();
+      await setImmediate();
+    };
+    all.setToken(WITHOUT_ACCESS);
+    all.offline(false);
+    await expect.poll(() => shown).toMatchObject([{ name, code: "FORBIDDEN", applied: false }]);
+    expect(announced.filter((it) => !it.applied)).toHaveLength(1);
   },
 );
 

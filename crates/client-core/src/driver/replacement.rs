@@ -103,6 +103,26 @@ impl<S: Shell> Driver<S> {
 }
 
 impl<S: Shell> Document<S> {
+    /// Replaces the stored copy. Returns `false` if that has changed meanwhile.
+    pub(super) async fn store_new_copy(&self, copy: NewCopy) -> Result<bool, S::Error> {
+        let (client, restarts) = (&self.client, self.outcomes.borrow().len());
+        let (entry, is_revocation) = (copy.entry.clone(), copy.plan.is_revocation);
+        let is_replaced = client.replace_copy(copy).await?;
+        let has_restarted = self.outcomes.borrow().len() > restarts;
+        // The app has closed the document during the write, so no restart reports the replacement.
+        if is_replaced && !has_restarted && client.document(&self.name).is_none() {
+            if let Some(entry) = entry {
+                let error = Error::SetAside(entry.code, entry.reason.message.clone());
+                (client.set_aside.borrow_mut()).push((self.name.clone(), error.into()));
+                client.announce_entry(&self.name, &entry);
+            }
+            if is_revocation {
+                self.on_revoked();
+            }
+        }
+        Ok(is_replaced)
+    }
+
     fn restart_from_storage(&self, replacement: Replacement<S::Records>) -> Result<(), S::Error> {
         let (client, content) = (&self.client, self.content());
         let Replacement {

@@ -91,7 +91,12 @@ impl<S: Shell> Driver<S> {
             let suspects = &client.revocations.suspects;
             while !suspects.borrow().is_empty() {
                 let names: Vec<_> = suspects.borrow().iter().take(CHECKS_MAX).cloned().collect();
-                client.check_suspects(&names).await;
+                let mut unchecked = names.clone();
+                for _ in 0..ATTEMPTS_MAX {
+                    if !unchecked.is_empty() {
+                        unchecked = client.check_suspects(&unchecked).await;
+                    }
+                }
                 for name in &names {
                     suspects.borrow_mut().remove(name);
                     client.update(|core| core.release(name));
@@ -104,7 +109,8 @@ impl<S: Shell> Driver<S> {
         });
     }
 
-    async fn check_suspects(&self, names: &[DocumentName]) {
+    /// Returns the documents that were closed during their check, and whose stored copy still needs one.
+    async fn check_suspects(&self, names: &[DocumentName]) -> Vec<DocumentName> {
         // On a server, one caller's narrow token says nothing about the same user's other tokens.
         let serves_caller = self.setup.borrow().serves_caller();
         let is_shared = serves_caller && self.may_have_foreign_grants().await;
@@ -133,6 +139,8 @@ impl<S: Shell> Driver<S> {
             }
             document.report_denial();
         }
+        documents.retain(|it| !it.is_open() && it.persistent.get() && !self.is_spared(&it.name));
+        documents.iter().map(|it| it.name.clone()).collect()
     }
 
     /// Downloads the document of work that has outlasted its copy, because a retry is an edit of that content.
@@ -263,7 +271,7 @@ impl<S: Shell> Document<S> {
             copy.entry = None;
         }
         let is_removed = if self.is_stored() {
-            client.replace_copy(copy).await?
+            self.store_new_copy(copy).await?
         } else {
             self.restart_in_memory(&copy);
             true
@@ -274,13 +282,13 @@ impl<S: Shell> Document<S> {
         Ok(is_removed)
     }
 
-    /// Handles the removal of the copy by this client or another. The document has restarted without content.
+    /// Handles the removal of the copy by this client or another. An open document has restarted without content.
     pub(super) fn on_revoked(&self) {
         self.has_synced.set(false);
         self.forget_retained();
         self.client.core_mut().mark_revoked(&self.name);
         self.content().on(Stage::Revoked);
-        if !self.is_background() {
+        if self.is_open() && !self.is_background() {
             self.evict(Error::Revoked(self.name.clone()));
         }
     }

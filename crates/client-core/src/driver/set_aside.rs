@@ -398,7 +398,7 @@ impl<S: Shell> Document<S> {
                 self.restart_in_memory(&copy);
                 return Ok(());
             }
-            if client.replace_copy(copy).await? {
+            if self.store_new_copy(copy).await? {
                 return Ok(());
             }
             self.merge_stored().await;
