@@ -66,7 +66,7 @@ export class LocalIndex {
       const missing: string[] = [];
       for (const name of batch) {
         const row = repeated.has(name) || this.raw.isOpen(name) ? undefined : rows.get(name);
-        if (row === undefined || this.#lacksSummary(row)) missing.push(name);
+        if (row === undefined || this.#needsRebuild(row)) missing.push(name);
         else this.#accept(name, row);
       }
       await this.#rebuild(missing);
@@ -122,7 +122,7 @@ export class LocalIndex {
       if (prepared?.row !== undefined) {
         this.#accept(name, prepared.row);
         writes.push(...prepared.writes);
-      } else if (row === undefined || this.#lacksSummary(row) || this.raw.isOpen(name)) missing.push(name);
+      } else if (row === undefined || this.#needsRebuild(row) || this.raw.isOpen(name)) missing.push(name);
       else this.#accept(name, row);
     }
     await this.#rebuild(missing, writes);
@@ -239,8 +239,9 @@ export class LocalIndex {
     return this.catalog.hides(name) ? undefined : this.summarizer.ofCopy(content, name);
   }
 
-  #lacksSummary(row: Row): boolean {
-    return this.summarizer.exists && row.summarizer !== this.summarizer.id;
+  /** A fragment can turn out to be whole without a change of its version. */
+  #needsRebuild(row: Row): boolean {
+    return row.isFragment === true || (this.summarizer.exists && row.summarizer !== this.summarizer.id);
   }
 
   #accept(name: string, row: Row | undefined, isNew = false): void {

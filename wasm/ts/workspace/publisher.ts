@@ -236,6 +236,9 @@ export class Publisher implements WorkspaceSink {
   entry(name: string, state: string, change: string | undefined): void {
     if (this.#work.signal.aborted) return;
     this.catalog.setEntry(name, state, change);
+    // The entry may show that the copy is whole. The module must not be called from one of its events.
+    if (this.catalog.copies.get(name)?.isFragment)
+      queueMicrotask(() => this.#work.signal.aborted || callBack(() => this.raw.markDirty(name)));
     this.statusChanged();
   }
 

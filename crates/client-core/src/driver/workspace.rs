@@ -136,12 +136,16 @@ impl<S: Shell> Workspace<S> {
             .workspace_covers(&self.prefix, name.as_str())
     }
 
-    /// Returns whether the relay's listing has a document, also while the stored listing is being loaded.
-    pub fn is_listed(&self, name: &DocumentName) -> bool {
+    /// Returns whether the relay lists a document, and nothing in the listing shows that a copy with this version has its download.
+    /// It also answers while the stored listing is being loaded.
+    pub fn may_lack_download(&self, name: &DocumentName, version: &VersionVector) -> bool {
         let (node, staged) = (self.client.node(), self.staged.borrow());
         let entry =
             (node.workspace_entry(&self.prefix, name)).or_else(|| staged.as_ref()?.get(name));
-        entry.is_some_and(WorkspaceEntry::is_listed)
+        let listed = entry
+            .filter(|it| !it.was_current())
+            .and_then(WorkspaceEntry::listed_digest);
+        listed.is_some_and(|it| it != version.digest())
     }
 
     pub(super) fn has_ended(&self) -> bool {

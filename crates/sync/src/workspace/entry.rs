@@ -219,6 +219,11 @@ impl WorkspaceEntry {
         self.was_current = was_current;
     }
 
+    /// Whether the local copy has ever equalled the listed version.
+    pub fn was_current(&self) -> bool {
+        self.was_current
+    }
+
     /// Call it after each change of the local or the listed version.
     pub(super) fn note_versions(&mut self) {
         self.was_current = (self.local)

@@ -183,13 +183,16 @@ impl Workspace {
             loaded.merged.values().sum(),
         );
         let info = self.describe(&id, bytes, &loaded.doc, with_content);
-        Ok(info.inspect(|it| it.set(5, (acks.relay.is_empty() && self.is_listed(name)).into())))
+        // Acknowledgements are stored late, so their absence alone proves nothing.
+        let is_fragment =
+            acks.relay.is_empty() && self.may_lack_download(name, loaded.doc.version());
+        Ok(info.inspect(|it| it.set(5, is_fragment.into())))
     }
 
     /// Returns whether an open document has at most the edits that were made before its download.
     pub(crate) fn is_fragment(&self, document: &Document) -> bool {
         let is_loaded = document.progress().is_loaded;
-        !is_loaded && self.is_listed(&document.name)
+        !is_loaded && self.may_lack_download(&document.name, document.doc.borrow().version())
     }
 
     fn describe_open(&self, document: &Document, with_content: bool) -> Option<Array> {
