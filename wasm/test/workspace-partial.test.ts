@@ -136,7 +136,8 @@ test("erased, deleted and purged fields leave the device's storage", async () =>
   await expect.poll(() => ben.has("issues/3")).toBe(false);
   await ben.synced();
   expect(JSON.stringify([...ben.summaries()])).not.toContain("secret");
-  await expect.poll(() => dump(folder)).not.toContain("secret-");
+  await ben.close();
+  expect(dump(folder)).not.toContain("secret-");
 });
 
 test("a document with too large fields is downloaded for its row", async () => {

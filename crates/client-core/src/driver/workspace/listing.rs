@@ -37,6 +37,7 @@ pub(super) struct StoredListing {
     /// Whether a name has left the list, and no local copy shows that. A reload would otherwise list it again.
     has_removal: Cell<bool>,
     due: Cell<Option<Time>>,
+    is_storing: Cell<bool>,
 }
 
 impl StoredListing {
@@ -151,15 +152,21 @@ impl<S: Shell> Workspace<S> {
     }
 
     pub(super) fn has_planned_caches(&self) -> bool {
-        self.listing.due.get().is_some()
+        self.listing.due.get().is_some() || self.listing.is_storing.get()
     }
 
+    /// Waits for an earlier write first, so that a closing workspace leaves no outdated fields in storage.
     pub(super) async fn store_caches(&self, is_closing: bool) {
+        while self.listing.is_storing.replace(true) {
+            self.client.next_event().await;
+        }
         self.emit_changes();
         self.listing.due.take();
         let with_listing = self.take_listing_due(is_closing);
         if !self.index.store_caches(self, with_listing).await && with_listing {
             self.listing_failed();
         }
+        self.listing.is_storing.set(false);
+        self.client.activity.wake();
     }
 }
