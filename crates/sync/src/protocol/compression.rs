@@ -9,6 +9,7 @@ use miniz_oxide::deflate::compress_to_vec;
 use miniz_oxide::inflate::decompress_to_vec_with_limit;
 
 use crate::protocol::output::Frame;
+use crate::protocol::workspace::ROWS;
 
 const COMPRESSED: u8 = 0x29;
 
@@ -20,13 +21,16 @@ const PLAIN_BYTES_MAX: usize = 256 << 10;
 const EXPANSION_MAX: usize = 64;
 /// The fastest level, because a relay compresses on its event loop.
 const LEVEL: u8 = 1;
+/// Rows are JSON, which this level makes a quarter smaller than the fastest.
+const ROWS_LEVEL: u8 = 3;
 
 /// Wraps an encoded [`WorkspaceMessage`](crate::WorkspaceMessage) in a `Compressed` message, if that saves an eighth of its bytes.
 pub fn compress(frame: Frame) -> Frame {
     if !(PLAIN_BYTES_MIN..=PLAIN_BYTES_MAX).contains(&frame.len()) {
         return frame;
     }
-    let mut out = compress_to_vec(&frame, LEVEL);
+    let level = if frame[0] == ROWS { ROWS_LEVEL } else { LEVEL };
+    let mut out = compress_to_vec(&frame, level);
     out.insert(0, COMPRESSED);
     out.resize(out.len().max(frame.len().div_ceil(EXPANSION_MAX)), 0);
     if out.len() <= frame.len() - frame.len() / 8 {

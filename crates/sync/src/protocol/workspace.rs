@@ -38,7 +38,7 @@ const UPLOAD: u8 = 0x27;
 const UPLOADED: u8 = 0x28;
 const PUSH_DELTAS: u8 = 0x2a;
 const SUBSCRIBE_ROWS: u8 = 0x2e;
-const ROWS: u8 = 0x2f;
+pub(super) const ROWS: u8 = 0x2f;
 
 /// A document's name, and deltas that build it from the empty version. No deltas means that the
 /// document has to be opened instead.

@@ -156,18 +156,17 @@ impl Backlog {
         self.send(cx, to, recent, page, &[]);
     }
 
-    /// Sends the page that waits for the read with this ticket, if there is one.
+    /// Sends the page that waits for the read with this ticket, if there is one. Returns whether another page must follow it.
     pub(super) fn fields_read(
         &mut self,
         cx: &mut Context,
         to: Recipient<'_>,
         recent: &RecentDeltas,
         (ticket, fields): (u64, &[Option<Arc<str>>]),
-    ) {
+    ) -> bool {
         let rows = self.rows.as_mut();
-        if let Some((_, page)) = rows.and_then(|it| it.reading.take_if(|it| it.0 == ticket)) {
-            self.send(cx, to, recent, page, fields);
-        }
+        let waiting = rows.and_then(|it| it.reading.take_if(|it| it.0 == ticket));
+        waiting.is_some_and(|(_, page)| self.send(cx, to, recent, page, fields))
     }
 
     fn take_page(&mut self, cx: &Context, to: Recipient<'_>, purges: &Purges) -> Page {
@@ -200,6 +199,7 @@ impl Backlog {
     }
 
     /// Sends as much of a page as fits one message, and queues the rest again. `read` has the fields of its live documents.
+    /// Returns whether another page must follow.
     fn send(
         &mut self,
         cx: &mut Context,
@@ -207,7 +207,7 @@ impl Backlog {
         recent: &RecentDeltas,
         mut page: Page,
         read: &[Option<Arc<str>>],
-    ) {
+    ) -> bool {
         let (mut entries, mut deltas, mut fields) = (Vec::new(), Vec::new(), Vec::new());
         let (mut read, mut bytes) = (read.iter(), 0);
         for entry in page.entries {
@@ -255,6 +255,7 @@ impl Backlog {
             rows,
         };
         cx.outputs.send_to_subscriber(to.link, to.prefix, &message);
+        !page.is_last
     }
 }
 

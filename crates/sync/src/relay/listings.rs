@@ -310,10 +310,14 @@ impl Listings {
         (link, ticket): (LinkId, u64),
         fields: &[Option<Arc<str>>],
     ) {
-        let subscriber = self.subscribers.get_mut(&link).into_iter();
-        for (prefix, subscription) in subscriber.flat_map(|it| &mut it.subscriptions) {
-            if let Some((backlog, to)) = subscription.split(link, prefix) {
-                backlog.fields_read(cx, to, &self.deltas, (ticket, fields));
+        let Some(subscriber) = self.subscribers.get_mut(&link) else {
+            return;
+        };
+        for (prefix, subscription) in &mut subscriber.subscriptions {
+            if let Some((backlog, to)) = subscription.split(link, prefix)
+                && backlog.fields_read(cx, to, &self.deltas, (ticket, fields))
+            {
+                subscriber.pace.on_push(cx.now, true);
             }
         }
     }

@@ -59,7 +59,7 @@ fn take_read(world: &mut World) -> Option<Event> {
     Some(events.remove(index))
 }
 
-fn answer(world: &mut World, read: Event, text: &str) {
+fn answer_and_run(world: &mut World, read: Event, text: &str, pause: Duration) {
     let Event::ReadFields {
         link,
         ticket,
@@ -72,12 +72,26 @@ fn answer(world: &mut World, read: Event, text: &str) {
     world.call(RELAY, |node, now| {
         node.fields_read(now, link, ticket, &fields).collect()
     });
-    world.run(Duration::from_secs(1));
+    world.run(pause);
+}
+
+fn answer(world: &mut World, read: Event, text: &str) {
+    answer_and_run(world, read, text, Duration::from_secs(1));
 }
 
 fn rows(world: &World) -> Vec<&str> {
     let entries = world.hosts[BOB].node.workspace_entries(PREFIX);
     entries.filter_map(|it| Some(&**it.fields()?)).collect()
+}
+
+#[test]
+fn pages_of_rows_follow_each_other_without_the_pause_between_pushes() {
+    let (mut world, text) = (subscribed(100), "x".repeat(4_096));
+    while let Some(read) = take_read(&mut world) {
+        answer_and_run(&mut world, read, &text, Duration::from_millis(10));
+    }
+    world.run(Duration::from_secs(1));
+    assert_eq!(rows(&world).len(), 100);
 }
 
 #[test]
