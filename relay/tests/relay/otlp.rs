@@ -14,7 +14,9 @@ use driftwood_relay::config::Config;
 use driftwood_relay::server::Server;
 use driftwood_store::MemoryStore;
 use driftwood_sync::Level;
-use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
+use opentelemetry_proto::tonic::collector::metrics::v1::{
+    ExportMetricsPartialSuccess, ExportMetricsServiceRequest, ExportMetricsServiceResponse,
+};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
 use opentelemetry_proto::tonic::metrics::v1::{metric, number_data_point};
@@ -438,6 +440,53 @@ async fn exports_resume_after_a_collector_outage() {
 }
 
 #[cfg(unix)]
+#[tokio::test]
+async fn a_partial_rejection_is_logged_once_for_each_signal() {
+    let partial_success = Some(ExportMetricsPartialSuccess {
+        rejected_data_points: 40,
+        error_message: "series limit reached".into(),
+    });
+    let reply = ExportMetricsServiceResponse { partial_success }.encode_to_vec();
+    let (sender, mut paths) = mpsc::unbounded_channel();
+    let router = Router::new().fallback(async move |uri: Uri, _: Bytes| {
+        let _ = sender.send(uri.path().to_owned());
+        reply.clone()
+    });
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let endpoint = format!("http://{}", listener.local_addr().expect("bound"));
+    let server = tokio::spawn(axum::serve(listener, router).into_future());
+    let folder = TempDir::new().expect("temporary folder");
+    let log = folder.path().join("log");
+    let mut program = Command::new(env!("CARGO_BIN_EXE_driftwood-relay"));
+    program
+        .args(["--listen", "127.0.0.1:0", "--otlp-endpoint", &endpoint])
+        .arg("--data")
+        .arg(folder.path().join("data"))
+        .env("OTEL_METRIC_EXPORT_INTERVAL", "50")
+        .stderr(std::fs::File::create(&log).expect("a file"));
+    let relay = Program::spawn(&mut program);
+    let mut ann = Guest::at(relay.address, 1, "trip");
+    ann.write("trip", "boots");
+    until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
+    // The relay exports in turn, so it has read each reply before its next request.
+    for wanted in ["/v1/metrics", "/v1/traces", "/v1/metrics", "/v1/metrics"] {
+        let exported = async { while paths.recv().await.is_some_and(|it| it != wanted) {} };
+        soon(wanted, exported).await;
+    }
+    let logged = async {
+        loop {
+            let text = std::fs::read_to_string(&log).expect("the log");
+            if text.contains("\"signal\":\"traces\"") {
+                return text;
+            }
+            paths.recv().await;
+        }
+    };
+    let text = soon("the warning", logged).await;
+    assert_eq!(text.matches("series limit reached").count(), 2, "{text}");
+    server.abort();
+}
+
 #[tokio::test]
 async fn an_unresponsive_collector_blocks_neither_writes_nor_shutdown() {
     let silent = TcpListener::bind("127.0.0.1:0").await.expect("a free port");

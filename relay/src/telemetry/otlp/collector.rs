@@ -2,17 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
+use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceResponse;
 use percent_encoding::percent_decode_str;
-use reqwest::Method;
+use prost::Message as _;
 use reqwest::header::{self, HeaderMap, HeaderName, HeaderValue};
+use reqwest::{Method, Response};
 
 use super::{ExportError, OtlpError};
 use crate::settings::Options;
-use crate::util::http_client::{Endpoint, FetchError, Outbound};
+use crate::util::http_client::{self, Endpoint, FetchError, Outbound};
 
 const METRICS_PERIOD: Duration = Duration::from_secs(15);
+/// A collector that rejects a part of one export usually does so for all.
+const REJECTION_LOG_PERIOD: Duration = Duration::from_mins(10);
 
 /// The OTLP destinations for metrics and traces. At least one is set.
 pub(crate) struct Collector {
@@ -72,13 +77,20 @@ impl Collector {
 
 /// The OTLP endpoint for either metrics or traces.
 pub(super) struct Destination {
+    signal: &'static str,
+    /// When a partial rejection was last logged.
+    logged: Mutex<Option<Instant>>,
     endpoint: Endpoint,
     headers: HeaderMap,
     timeout: Option<Duration>,
 }
 
 impl Destination {
-    fn new(signal: &str, flag: Option<&str>, options: &Options) -> Result<Option<Self>, OtlpError> {
+    fn new(
+        signal: &'static str,
+        flag: Option<&str>,
+        options: &Options,
+    ) -> Result<Option<Self>, OtlpError> {
         let specific =
             |name| Variable::get(options, &format!("OTEL_EXPORTER_OTLP_{signal}_{name}"));
         let general = |name| Variable::get(options, &format!("OTEL_EXPORTER_OTLP_{name}"));
@@ -114,6 +126,8 @@ impl Destination {
             problem: error.to_string(),
         })?;
         Ok(Some(Self {
+            signal,
+            logged: Mutex::default(),
             endpoint: url
                 .and_then(|url| outbound.endpoint(Method::POST, &url))
                 .ok_or(invalid)?,
@@ -137,7 +151,10 @@ impl Destination {
             request = request.timeout(timeout);
         }
         match request.send().await {
-            Ok(response) if response.status().is_success() => Ok(()),
+            Ok(response) if response.status().is_success() => {
+                self.log_partial_success(response).await;
+                Ok(())
+            }
             Ok(response) => Err(ExportError {
                 reason: response.status().to_string(),
                 // The OTLP specification allows a retry for these statuses only.
@@ -149,6 +166,22 @@ impl Destination {
                 retryable: true,
                 wait: Duration::ZERO,
             }),
+        }
+    }
+
+    /// Logs what a collector has rejected of an export that it has accepted. The OTLP specification forbids a retry.
+    async fn log_partial_success(&self, response: Response) {
+        let body = http_client::body(response).await.unwrap_or_default();
+        // The response to traces has the same layout.
+        let response = ExportMetricsServiceResponse::decode(&body[..]).unwrap_or_default();
+        let partial = response.partial_success.unwrap_or_default();
+        let (rejected, reason) = (partial.rejected_data_points, partial.error_message);
+        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = logged.is_none_or(|it| it.elapsed() >= REJECTION_LOG_PERIOD);
+        if is_due && (rejected > 0 || !reason.is_empty()) {
+            *logged = Some(Instant::now());
+            let signal = self.signal.to_lowercase();
+            tracing::warn!(signal, rejected, reason, "the OTLP collector rejected data");
         }
     }
 }
