@@ -3,7 +3,7 @@
 //! Front matter becomes the note's `meta` fields and tags, and the rest becomes its `body`. The map `file` records the
 //! encoding, the line ending and the layout of the front matter, so an unchanged note renders to the original bytes.
 
-mod encoding;
+pub(crate) mod encoding;
 mod front_matter;
 mod merge;
 

@@ -37,7 +37,7 @@ pub(super) fn run(
         ));
     }
     if let Some(path) = from {
-        let new = read_input(path, |bytes| Ok(text::decode(bytes)?.into_owned()))?;
+        let new = read_input(path, crate::markdown::encoding::note_text)?;
         if new.is_empty() && !old.is_empty() && path == Path::new(STDIN) {
             // Empty input probably means that an earlier command in the shell pipeline failed.
             bail!(

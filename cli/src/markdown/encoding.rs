@@ -1,7 +1,7 @@
 //! Detects and reproduces a file's character encoding and line ending. An unknown encoding or line ending falls back to
 //! UTF-8 or LF.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use driftwood_client::text;
 
 pub(super) const UTF_8: &str = "utf-8";
@@ -14,9 +14,22 @@ const ENCODINGS: [&str; 6] = [
     "utf-16be",
 ];
 
+/// Decodes a note. UTF-16 without a byte order mark is recognised if it starts with two ASCII characters.
+pub(crate) fn note_text(bytes: &[u8]) -> Result<String> {
+    let mark: &[u8] = match bytes {
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
+            bail!("the text is UTF-32, which is not supported; save it as UTF-8")
+        }
+        [1..=0x7f, 0, 1..=0x7f, 0, ..] => b"\xff\xfe",
+        [0, 1..=0x7f, 0, 1..=0x7f, ..] => b"\xfe\xff",
+        _ => return Ok(text::decode(bytes)?.into_owned()),
+    };
+    Ok(text::decode(&[mark, bytes].concat())?.into_owned())
+}
+
 /// Decodes a file. Returns the name of the encoding that reproduces its bytes, and the decoded text.
 pub(super) fn decode(bytes: &[u8]) -> Result<(&'static str, String)> {
-    let text = text::decode(bytes)?.into_owned();
+    let text = note_text(bytes)?;
     let encoding = ENCODINGS
         .into_iter()
         .find(|encoding| encode(encoding, &text) == bytes);

@@ -2,8 +2,6 @@
 //!
 //! The crypto provider is passed explicitly, so an embedding program keeps its own default.
 
-mod validity;
-
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -26,6 +24,8 @@ use tokio_rustls::rustls::{
     CertificateError, ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocolVersion,
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
+use x509_cert::der::Decode as _;
+use x509_cert::time::Time;
 
 use crate::util::clock;
 
@@ -145,9 +145,12 @@ impl Identity {
     /// The seconds from now to the start and to the end of the validity period; `None` if it cannot be parsed.
     pub fn seconds_left(&self) -> Option<(i64, i64)> {
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
-        let (from, upto) = validity::validity(current.cert.first()?)?;
-        let now = i64::try_from(clock::system().as_millis() / 1_000).ok()?;
-        Some((from - now, upto - now))
+        // rustls neither exposes nor checks the validity period of a server's own certificate.
+        let certificate = x509_cert::Certificate::from_der(current.cert.first()?).ok()?;
+        let validity = certificate.tbs_certificate().validity();
+        let now = (clock::system().as_millis() / 1_000).cast_signed();
+        let left = |time: Time| time.to_unix_duration().as_secs().cast_signed() - now;
+        Some((left(validity.not_before), left(validity.not_after)))
     }
 
     /// Whether this is a CA certificate, as `openssl req -x509` creates by default. Clients reject a server that

@@ -20,9 +20,8 @@ pub use backend::redb::RedbStore;
 pub use base::catalog;
 pub use base::error::StoreError;
 pub use base::files;
-pub use base::folder::{
-    FORMAT_FILE, Kind, copy_relay_id, make_folder, populate, relay_id, sync_folder,
-};
+pub use base::files::sync_folder;
+pub use base::folder::{FORMAT_FILE, Kind, copy_relay_id, make_folder, populate, relay_id};
 pub use base::rollback::{detect_rollback, mark_restored};
 pub use base::space::{keep_ballast, make_room_for_purge};
 pub use checkpoint::{CHECKPOINT_RECORDS, TAIL_RECORDS, empty_document};

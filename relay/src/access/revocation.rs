@@ -1,8 +1,7 @@
 //! Revocations, the notices that carry them to linked relays, and the list of refused tokens.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use driftwood_sync::{DocumentName, RevocationEntry, Time};
@@ -190,14 +189,8 @@ impl Denylist {
         let Some(folder) = &self.folder else {
             return Ok(());
         };
-        let path = folder.join(FILE_NAME);
-        let partial = path.with_extension("partial");
-        let _ = fs::remove_file(&partial);
-        let mut file = driftwood_store::files::create_private(&partial)?;
-        file.write_all(&serde_json::to_vec(self)?)?;
-        file.sync_all()?;
-        fs::rename(partial, path)?;
-        driftwood_store::sync_folder(folder)
+        driftwood_store::files::replace_private(&folder.join(FILE_NAME), &serde_json::to_vec(self)?)
+            .map(drop)
     }
 
     pub(super) fn check(&self, login: &Login) -> Result<(), TokenError> {

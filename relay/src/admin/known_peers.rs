@@ -1,7 +1,6 @@
 //! The relays that a data folder has been linked to. A purge waits for them after a restart too. Every function here blocks.
 
-use std::fs::{self, File};
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
@@ -38,12 +37,7 @@ pub(crate) fn set_addresses(data: &Path, peers: &[String]) -> Result<()> {
         return Ok(());
     }
     let path = data.join(ADDRESSES);
-    let write = || {
-        let mut file = File::create(path.with_extension("new"))?;
-        writeln!(file, "{}", peers.join("\n"))?;
-        file.sync_all()?;
-        fs::rename(path.with_extension("new"), &path)
-    };
-    write().with_context(|| format!("cannot write {}", path.display()))?;
-    Ok(driftwood_store::sync_folder(data)?)
+    driftwood_store::files::replace(&path, format!("{}\n", peers.join("\n")).as_bytes())
+        .with_context(|| format!("cannot write {}", path.display()))?;
+    Ok(())
 }

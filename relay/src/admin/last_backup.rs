@@ -2,7 +2,6 @@
 //!
 //! A data folder holds it as text, so that an operator's own backup script can write it too.
 
-use std::fs;
 use std::io::ErrorKind;
 
 use anyhow::{Context as _, Result};
@@ -35,9 +34,9 @@ pub(crate) fn write(place: &Place, time_s: u64) -> Result<()> {
     match place {
         Place::Memory => Ok(()),
         Place::Folder(folder) => {
-            let (new, path) = (folder.join(format!("{FILE}.new")), folder.join(FILE));
-            fs::write(&new, format!("{time_s}\n"))
-                .and_then(|()| fs::rename(&new, &path))
+            let path = folder.join(FILE);
+            driftwood_store::files::replace(&path, format!("{time_s}\n").as_bytes())
+                .map(drop)
                 .with_context(|| format!("cannot write {}", path.display()))
         }
         Place::Database(store) => Ok(store.set_last_backup(time_s)?),

@@ -3,7 +3,7 @@
 //! A data folder or database records the bucket that it uses. Otherwise a forgotten `--attachments` would hide every file from
 //! clients, backups and purges.
 
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
@@ -49,12 +49,7 @@ pub(crate) fn open_for_writing(data: &Path, options: &Options) -> Result<Attachm
     let (Some(url), None) = (&options.attachments, recorded_url(data)?) else {
         return Ok(store);
     };
-    let temporary = data.join(URL_FILE).with_extension("new");
-    let mut file = std::fs::File::create(&temporary)?;
-    writeln!(file, "{url}")?;
-    file.sync_all()?;
-    std::fs::rename(temporary, data.join(URL_FILE))?;
-    driftwood_store::sync_folder(data)?;
+    driftwood_store::files::replace(&data.join(URL_FILE), format!("{url}\n").as_bytes())?;
     Ok(store)
 }
 

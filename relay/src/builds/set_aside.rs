@@ -142,16 +142,15 @@ fn read_file(path: &Path) -> anyhow::Result<Records> {
     Ok(documents)
 }
 
-/// Replaces the file without an fsync. The file records merges that crashed the process, so it need not survive a power
-/// failure.
 fn write_file(folder: &Path, documents: Records) -> anyhow::Result<()> {
-    let (path, new) = (folder.join(FILE), folder.join(format!("{FILE}.new")));
+    let path = folder.join(FILE);
     if documents.is_empty() {
         return Ok(fs::remove_file(path)?);
     }
     let format = FORMAT;
-    fs::write(&new, serde_json::to_vec(&File { format, documents })?)?;
-    Ok(fs::rename(new, path)?)
+    let bytes = serde_json::to_vec(&File { format, documents })?;
+    driftwood_store::files::replace(&path, &bytes)?;
+    Ok(())
 }
 
 /// The in-memory list of documents that are excluded from background merges. A failure to persist the list is logged,

@@ -3,7 +3,7 @@
 //! A command leaves a marker that the relay reads before it frees anything, so it works whether or not the relay is running.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
@@ -94,14 +94,7 @@ impl Controls {
                 *self.clock.lock().unwrap_or_else(PoisonError::into_inner) = Some(new.to_owned());
             }
             Place::Folder(folder) => {
-                let path = folder.join(format!("{CLOCK}.new"));
-                let written = File::create(&path).and_then(|mut file| {
-                    file.write_all(new.as_bytes())?;
-                    // A damaged file would lose the list of peers.
-                    file.sync_all()
-                });
-                written
-                    .and_then(|()| fs::rename(path, folder.join(CLOCK)))
+                driftwood_store::files::replace(&folder.join(CLOCK), new.as_bytes())
                     .context(CLOCK)?;
             }
             Place::Database(store) => return Ok(store.replace_expiry_clock(old, new)?),

@@ -4,7 +4,6 @@
 //! failure to read or write them is logged. They hold the hash of a document's name, and never the name. Every function here blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -275,9 +274,9 @@ impl Notebook {
                 let notes = self.read(Notes::clone).into_iter();
                 let documents: BTreeMap<_, _> =
                     notes.map(|(id, it)| (id.to_string(), it)).collect();
-                let (format, new) = (FORMAT, folder.join(format!("{FILE}.new")));
-                fs::write(&new, serde_json::to_vec(&File { format, documents })?)?;
-                fs::rename(new, folder.join(FILE))?;
+                let format = FORMAT;
+                let bytes = serde_json::to_vec(&File { format, documents })?;
+                driftwood_store::files::replace(&folder.join(FILE), &bytes)?;
             }
             Place::Database(store) => {
                 for &id in ids {

@@ -10,13 +10,13 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use driftwood_crdt::Timeline;
 use driftwood_crdt::codec::{Reader, Writer};
-use driftwood_store::files::create_private;
+use driftwood_store::files::{self, replace_private};
 use driftwood_store::postgres::{HistoryTicket, PostgresStore};
 use driftwood_store::{make_folder, sync_folder};
 use driftwood_sync::{DocumentName, PurgeId};
@@ -147,13 +147,7 @@ fn replace(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
         make_folder(folder)?;
         sync_folder(&data)?;
     }
-    let new = folder.join(format!("{name}.new"));
-    unless_missing(fs::remove_file(&new))?;
-    let mut file = create_private(&new)?;
-    let written = file.write_all(bytes).and_then(|()| file.sync_all());
-    written.inspect_err(|_| drop(fs::remove_file(&new)))?;
-    fs::rename(new, folder.join(name))?;
-    sync_folder(folder)
+    replace_private(&folder.join(name), bytes).map(drop)
 }
 
 impl Shelf {
@@ -224,7 +218,8 @@ impl Shelf {
         match self {
             Self::Memory(files) => drop(lock(files).remove(&id)),
             Self::Folder(folder) => {
-                let unfinished = unless_missing(fs::remove_file(folder.join(format!("{id}.new"))))?;
+                let unfinished = files::unfinished(&folder.join(id.to_string()));
+                let unfinished = unless_missing(fs::remove_file(unfinished))?;
                 if unless_missing(fs::remove_file(folder.join(id.to_string())))?
                     .or(unfinished)
                     .is_some()

@@ -7,7 +7,7 @@
 //! *witness* file in the temporary folder until it stops. An unfinished run stays listed only if its witness exists.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use driftwood_sync::RUNS_MAX;
@@ -32,16 +32,8 @@ impl Runs {
     }
 
     fn write(&self, folder: &Path) -> io::Result<()> {
-        let (path, partial) = (
-            folder.join(FILE),
-            folder.join(FILE).with_extension("partial"),
-        );
-        let _ = fs::remove_file(&partial);
-        let mut file = driftwood_store::files::create_private(&partial)?;
-        file.write_all(&serde_json::to_vec(self)?)?;
-        file.sync_all()?;
-        fs::rename(partial, path)?;
-        driftwood_store::sync_folder(folder)
+        driftwood_store::files::replace_private(&folder.join(FILE), &serde_json::to_vec(self)?)
+            .map(drop)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Parses size limits and quotas.
 
+use bytesize::{ByteSize, ParseOptions};
 use driftwood_sync::{Capacity, Quota};
 use serde::Deserialize;
 
@@ -24,27 +25,15 @@ impl Size {
 }
 
 fn size(text: &str) -> Result<u64, String> {
-    let invalid = || format!("`{text}` is not a size such as 4096, 500kB or 100MiB");
-    let text = text.trim();
-    let number = text.trim_end_matches(char::is_alphabetic);
-    let unit: u64 = match text[number.len()..].to_ascii_lowercase().as_str() {
-        "" | "b" => 1,
-        "kb" => 1_000,
-        "mb" => 1_000_000,
-        "gb" => 1_000_000_000,
-        "tb" => 1_000_000_000_000,
-        "kib" => 1 << 10,
-        "mib" => 1 << 20,
-        "gib" => 1 << 30,
-        "tib" => 1 << 40,
-        _ => return Err(invalid()),
-    };
-    number
-        .trim()
-        .parse()
+    // `5M` could mean either kind of unit, and an overflow gives the maximum.
+    let size = ParseOptions::default()
+        .reject_short_units()
+        .parse(text.trim());
+    (size
         .ok()
-        .and_then(|number| unit.checked_mul(number))
-        .ok_or_else(invalid)
+        .filter(|it| *it < ByteSize::MAX)
+        .map(|it| it.as_u64()))
+    .ok_or_else(|| format!("`{text}` is not a size such as 4096, 500kB or 100MiB"))
 }
 
 pub(crate) fn document_bytes(text: Option<&str>) -> Result<u64, String> {
@@ -104,10 +93,10 @@ mod tests {
     #[test]
     fn sizes_parse_with_decimal_and_binary_units() {
         assert_eq!(
-            ["7", "2kB", " 3 MiB"].map(size),
-            [7, 2_000, 3 << 20].map(Ok)
+            ["7", "2kB", " 3 MiB", "4kib", "1.5GB"].map(size),
+            [7, 2_000, 3 << 20, 4_096, 1_500_000_000].map(Ok)
         );
-        for text in ["", "MiB", "-1", "1.5GB", "5M", "99999999999TiB"] {
+        for text in ["", "MiB", "-1", "5M", "99999999999TiB"] {
             assert!(size(text).is_err(), "{text}");
         }
     }

@@ -4,12 +4,10 @@ use std::time::Duration;
 
 const UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1)];
 
-/// Parses a whole number with a unit, such as `45s`, `20m`, `12h` or `30d`.
+/// Parses whole seconds, such as `45s`, `20m`, `12h` or `30d`. It refuses `20M`, which humantime reads as months.
 pub(crate) fn parse(text: &str) -> Option<Duration> {
-    let number = text.trim_end_matches(|letter: char| !letter.is_ascii_digit());
-    let (_, unit) = UNITS.iter().find(|(it, _)| *it == &text[number.len()..])?;
-    let number: u64 = number.parse().ok()?;
-    Some(Duration::from_secs(number.saturating_mul(*unit)))
+    let duration = humantime::parse_duration(text).ok()?;
+    (duration.subsec_nanos() == 0 && !text.contains('M')).then_some(duration)
 }
 
 /// Formats a duration in the largest unit of which it has at least two, rounded up.

@@ -15,21 +15,7 @@ const SAFE_INTEGER_MAX: u64 = (1 << 53) - 1;
 
 /// Converts a value to JSON. Bytes become an array of numbers.
 pub fn from_value(value: &Value) -> Json {
-    match value {
-        Value::Null => Json::Null,
-        Value::Bool(value) => Json::from(*value),
-        Value::Int(value) => Json::from(*value),
-        Value::Float(value) => Json::from(*value),
-        Value::String(value) => Json::from(value.as_str()),
-        Value::Bytes(bytes) => Json::from(bytes.as_slice()),
-        Value::List(values) => values.iter().map(from_value).collect(),
-        Value::Map(values) => Json::Object(
-            values
-                .iter()
-                .map(|(key, value)| (key.clone(), from_value(value)))
-                .collect(),
-        ),
-    }
+    serde_json::to_value(value).expect("all keys are strings")
 }
 
 /// Converts JSON to a value.

@@ -765,15 +765,13 @@ async fn if_match_detects_a_client_change_that_is_not_yet_stored() {
 }
 
 #[tokio::test]
-async fn a_body_with_a_byte_order_mark_or_in_utf16_is_accepted() {
+async fn a_body_with_a_byte_order_mark_is_accepted() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     let body = json!({ "changes": insert("a") }).to_string();
-    let utf16: String = body.chars().flat_map(|ascii| [ascii, '\0']).collect();
-    for body in [format!("\u{feff}{body}\r\n"), utf16] {
-        let answer = ask(&relay, "POST", &path("n"), &[JSON], &body).await;
-        assert_eq!(answer.status, 200, "{}", answer.body);
-    }
-    assert_eq!(get(&relay, "n", &[]).await.body, json!({ "body": "aa" }));
+    let body = format!("\u{feff}{body}\r\n");
+    let answer = ask(&relay, "POST", &path("n"), &[JSON], &body).await;
+    assert_eq!(answer.status, 200, "{}", answer.body);
+    assert_eq!(get(&relay, "n", &[]).await.body, json!({ "body": "a" }));
 }
 
 #[tokio::test]

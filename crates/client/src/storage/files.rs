@@ -1,17 +1,15 @@
 //! Reads and atomically replaces the files of a data folder's subfolders. A writer must hold the data folder's lock.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, ErrorKind, Read as _};
 use std::path::Path;
 
 use driftwood_crdt::DecodeError;
 use driftwood_crdt::codec::Reader;
+use driftwood_store::files::{replace, unfinished};
 use driftwood_store::{make_folder, sync_folder};
 
 use crate::error::{Error, Result};
-
-/// The extension of a file that is being written. The name is fixed so that a file left by a crash is replaced or removed.
-const PARTIAL: &str = "partial";
 
 /// Decodes the start of a file, unless it is missing.
 pub(super) fn read_file<T>(
@@ -33,28 +31,20 @@ pub(super) fn read_file<T>(
 
 /// Replaces a file atomically and durably.
 pub(super) fn write_file(path: &Path, bytes: &[u8]) -> Result<()> {
-    let partial = path.with_extension(PARTIAL);
     let write = || -> io::Result<()> {
         let folder = path.parent().ok_or(ErrorKind::NotFound)?;
         if !path.exists() {
             make_folder(folder)?;
             folder.parent().map_or(Ok(()), sync_folder)?;
         }
-        let mut file = File::create(&partial)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        drop(file);
-        fs::rename(&partial, path)?;
-        sync_folder(folder)
+        replace(path, bytes).map(drop)
     };
-    write()
-        .inspect_err(|_| drop(fs::remove_file(&partial)))
-        .map_err(Error::io("write", path))
+    write().map_err(Error::io("write", path))
 }
 
 /// Durably removes a file, if it exists.
 pub(super) fn remove_file(path: &Path) -> Result<()> {
-    for file in [&path.with_extension(PARTIAL), path] {
+    for file in [&unfinished(path), path] {
         match fs::remove_file(file) {
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             removed => removed

@@ -1,58 +1,23 @@
-//! Decodes text as editors and shells save it: UTF-8 or UTF-16, with or without a byte order mark.
-//!
-//! Notepad can add a byte order mark, and `>` in Windows PowerShell writes UTF-16. Line endings are left unchanged.
+//! Reads text as editors and shells save it: UTF-8, or UTF-16 with a byte order mark. Line endings are left unchanged.
 
 use std::borrow::Cow;
 use std::io::Read;
 use std::path::Path;
 use std::{fs, io};
 
-/// Bytes that are not text in a supported encoding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum EncodingError {
-    /// Invalid UTF-8, typically a legacy code page.
-    #[error("line {line} is not UTF-8 (it may be Windows-1252 or Latin-1); save the text as UTF-8")]
-    Utf8 {
-        /// The first invalid line, counted from 1.
-        line: usize,
-    },
-    /// UTF-16 that is truncated or has an unpaired surrogate.
-    #[error("the text is invalid or truncated UTF-16; save it as UTF-8")]
-    Utf16,
-    /// UTF-32.
-    #[error("the text is UTF-32, which is not supported; save it as UTF-8")]
-    Utf32,
-}
-
-impl From<EncodingError> for io::Error {
-    fn from(error: EncodingError) -> Self {
-        Self::new(io::ErrorKind::InvalidData, error)
-    }
-}
-
-/// Decodes text and removes its byte order mark. UTF-16 without one is recognised if it starts with two ASCII characters.
+/// Decodes text and removes its byte order mark.
 ///
 /// # Errors
-/// If the bytes are neither UTF-8 nor UTF-16. Legacy code pages are not guessed.
-pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
-    match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(EncodingError::Utf32),
-        [0xff, 0xfe, rest @ ..] | rest @ [1..=0x7f, 0, 1..=0x7f, 0, ..] => {
-            utf16(rest, u16::from_le_bytes)
-        }
-        [0xfe, 0xff, rest @ ..] | rest @ [0, 1..=0x7f, 0, 1..=0x7f, ..] => {
-            utf16(rest, u16::from_be_bytes)
-        }
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => std::str::from_utf8(rest)
-            .map(Cow::Borrowed)
-            .map_err(|error| {
-                let line = rest[..error.valid_up_to()]
-                    .split(|&byte| byte == b'\n')
-                    .count();
-                EncodingError::Utf8 { line }
-            }),
+/// With [`io::ErrorKind::InvalidData`] if the bytes are invalid. Legacy code pages are not guessed.
+pub fn decode(bytes: &[u8]) -> io::Result<Cow<'_, str>> {
+    let (text, encoding, is_invalid) = encoding_rs::UTF_8.decode(bytes);
+    if !is_invalid {
+        return Ok(text);
     }
+    let valid = text.split(char::REPLACEMENT_CHARACTER).next();
+    let (line, encoding) = (valid.unwrap_or("").split('\n').count(), encoding.name());
+    let message = format!("line {line} is not {encoding}; save the text as UTF-8");
+    Err(io::Error::new(io::ErrorKind::InvalidData, message))
 }
 
 /// Reads a file and [decodes](decode) it. Use this in place of [`fs::read_to_string`] for files that people edit.
@@ -105,16 +70,6 @@ fn check_size(bytes: u64, limit_mib: u32) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::FileTooLarge, message))
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, EncodingError> {
-    let (pairs, rest) = bytes.as_chunks();
-    if !rest.is_empty() {
-        return Err(EncodingError::Utf16);
-    }
-    char::decode_utf16(pairs.iter().copied().map(unit))
-        .collect::<Result<_, _>>()
-        .map_err(|_| EncodingError::Utf16)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -122,14 +77,13 @@ mod tests {
     #[test]
     fn utf8_and_utf16_decode_to_the_same_text() {
         let text = "name = \"Zoë 🌊\"\r\n";
-        for saved in [text.to_owned(), format!("\u{feff}{text}")] {
-            let little: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            let big: Vec<u8> = saved.encode_utf16().flat_map(u16::to_be_bytes).collect();
-            for bytes in [saved.as_bytes(), &little, &big] {
-                assert_eq!(decode(bytes).as_deref(), Ok(text));
-            }
+        let marked = format!("\u{feff}{text}");
+        let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for bytes in [text.as_bytes(), marked.as_bytes(), &little, &big] {
+            assert_eq!(decode(bytes).expect("valid"), text);
         }
-        assert_eq!(decode(b"").as_deref(), Ok(""));
+        assert_eq!(decode(b"").expect("valid"), "");
     }
 
     #[test]
@@ -142,10 +96,14 @@ mod tests {
     }
 
     #[test]
-    fn decoding_errors_identify_the_encoding() {
-        assert_eq!(decode(b"a\nZo\xeb"), Err(EncodingError::Utf8 { line: 2 }));
-        assert_eq!(decode(b"\xff\xfea\0b"), Err(EncodingError::Utf16));
-        assert_eq!(decode(b"\xff\xfe\0\xd8"), Err(EncodingError::Utf16));
-        assert_eq!(decode(b"\xff\xfe\0\0a\0\0\0"), Err(EncodingError::Utf32));
+    fn decoding_errors_name_the_line_and_the_encoding() {
+        for (bytes, expected) in [
+            (&b"a\nZo\xeb"[..], "line 2 is not UTF-8"),
+            (b"\xff\xfea\0b", "line 1 is not UTF-16LE"),
+            (b"\xff\xfe\0\xd8", "line 1 is not UTF-16LE"),
+        ] {
+            let error = decode(bytes).expect_err(expected).to_string();
+            assert!(error.starts_with(expected), "{error}");
+        }
     }
 }

@@ -154,7 +154,7 @@ impl RedbStore {
             Ok(opened) => opened?,
             Err(_panic) => return Err(damaged("the engine cannot read its file".into())),
         };
-        folder::sync_folder(path)?;
+        crate::base::files::sync_folder(path)?;
         let place = (path.to_owned(), options.free_bytes_min);
         Self::on(tables, Some(place), Some(hold))
     }

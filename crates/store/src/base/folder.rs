@@ -1,7 +1,7 @@
 //! The data folder: its format file, its lock and its relay ID.
 
 use std::fs::{self, File, TryLockError};
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,11 +10,10 @@ use driftwood_sync::RelayId;
 use serde::{Deserialize, Serialize};
 
 use super::error::StoreError;
-use super::files::is_system_entry;
+use super::files::{is_system_entry, replace, sync_folder, unfinished};
 
 /// The name of the file that holds a data folder's format number. It is created first.
 pub const FORMAT_FILE: &str = "FORMAT";
-const FORMAT_FILE_NEW: &str = "FORMAT.new";
 const FORMAT_PREFIX: &str = "driftwood-store ";
 
 /// The lock file.
@@ -71,7 +70,7 @@ pub(crate) fn kind_of(path: &Path) -> Result<Option<Kind>, StoreError> {
     let foreign = || StoreError::Foreign {
         path: path.to_owned(),
     };
-    match read_ascii(&path.join(FORMAT_FILE)) {
+    match read_text(&path.join(FORMAT_FILE)) {
         Ok(mark) => {
             let found = mark.trim().strip_prefix(FORMAT_PREFIX.trim());
             let found = found.map(str::trim).ok_or_else(foreign)?;
@@ -97,7 +96,7 @@ pub(crate) fn kind_of(path: &Path) -> Result<Option<Kind>, StoreError> {
                 // Ignore the leftovers of an interrupted creation, and an index that sled recreated after the
                 // folder was deleted.
                 let name = entry?.file_name();
-                if name != FORMAT_FILE_NEW
+                if name != unfinished(Path::new(FORMAT_FILE))
                     && !is_system_entry(&name)
                     && !(name == INDEX && is_index(&path.join(INDEX)))
                 {
@@ -110,13 +109,9 @@ pub(crate) fn kind_of(path: &Path) -> Result<Option<Kind>, StoreError> {
     }
 }
 
-/// Reads a file of ASCII text, which an editor may have saved with a byte order mark or as UTF-16.
-fn read_ascii(path: &Path) -> std::io::Result<String> {
-    let bytes = fs::read(path)?.into_iter().filter(|&byte| byte != 0);
-    Ok(bytes
-        .skip_while(|byte| !byte.is_ascii())
-        .map(char::from)
-        .collect())
+/// Reads a file that an editor may have saved with a byte order mark.
+fn read_text(path: &Path) -> std::io::Result<String> {
+    Ok(encoding_rs::UTF_8.decode(&fs::read(path)?).0.into_owned())
 }
 
 /// Checks the folder's backend, or initializes an empty or missing folder.
@@ -179,12 +174,9 @@ fn make(path: &Path, kind: Kind) -> Result<(), StoreError> {
 }
 
 fn write_format(path: &Path, format: u8) -> Result<(), StoreError> {
-    let new = path.join(FORMAT_FILE_NEW);
-    let mut file = File::create(&new)?;
-    file.write_all(format!("{FORMAT_PREFIX}{format}\n").as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&new, path.join(FORMAT_FILE))?;
-    Ok(sync_folder(path)?)
+    let line = format!("{FORMAT_PREFIX}{format}\n");
+    replace(&path.join(FORMAT_FILE), line.as_bytes())?;
+    Ok(())
 }
 
 /// Returns the folder's relay ID, generating it on first use. The caller must have the store open.
@@ -209,29 +201,12 @@ pub fn copy_relay_id(from: &Path, to: &Path) -> std::io::Result<()> {
 }
 
 fn read_relay_id(path: &Path) -> Option<RelayId> {
-    let text = read_ascii(&path.join(RELAY)).ok()?;
+    let text = read_text(&path.join(RELAY)).ok()?;
     u64::from_str_radix(text.trim(), 16).ok().map(RelayId)
 }
 
 fn write_relay_id(path: &Path, relay: RelayId) -> std::io::Result<()> {
-    let new = path.join("relay-id.new");
-    let mut made = File::create(&new)?;
-    writeln!(made, "{relay}")?;
-    made.sync_all()?;
-    fs::rename(&new, path.join(RELAY))?;
-    sync_folder(path)
-}
-
-/// Makes changes to a directory's entries durable.
-///
-/// # Errors
-/// If a file operation fails.
-pub fn sync_folder(path: &Path) -> std::io::Result<()> {
-    // Only Unix can open a directory. Other platforms make directory entries durable without a sync.
-    if cfg!(unix) {
-        File::open(path)?.sync_all()?;
-    }
-    Ok(())
+    replace(&path.join(RELAY), format!("{relay}\n").as_bytes()).map(drop)
 }
 
 /// An exclusive lock on a data folder.
@@ -246,7 +221,7 @@ impl FolderLock {
     /// Durably gives the folder the current format, so that earlier releases refuse it instead of taking new deltas for damage.
     pub(crate) fn raise_format(&self, kind: Kind) -> Result<(), StoreError> {
         let (line, format) = (
-            read_ascii(&self.folder.join(FORMAT_FILE))?,
+            read_text(&self.folder.join(FORMAT_FILE))?,
             kind.formats()[0],
         );
         let found = line.trim().trim_start_matches(FORMAT_PREFIX.trim());

@@ -4,16 +4,15 @@
 //! preserves that content but makes it false. Each check replaces the file, so that an older copy is also
 //! noticed if it is written over the folder in place. A snapshot of the whole file system goes unnoticed.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, ErrorKind, Write as _};
 use std::path::Path;
 
 use driftwood_sync::Time;
 
-use super::folder::sync_folder;
+use super::files::replace;
 
 const IDENTITY: &str = "identity";
-const IDENTITY_NEW: &str = "identity.new";
 
 /// Checks whether the data folder is a copy or was [restored](mark_restored). Returns the time of the latest such detection,
 /// which may be `now`. Call it with the store open, when a relay starts and when it stops.
@@ -37,7 +36,7 @@ pub fn detect_rollback(folder: &Path, now: Time) -> io::Result<Option<Time>> {
     {
         detected_ms = now.as_millis().max(detected_ms.saturating_add(1));
     }
-    let mut file = replace(folder, &format!("{detected_ms}\n"))?;
+    let mut file = replace(&path, format!("{detected_ms}\n").as_bytes())?;
     // Append the creation time only after the rename, because on Windows a rename can change it.
     file.write_all(format!("{}\n", identity(&path)?).as_bytes())?;
     file.sync_all()?;
@@ -49,17 +48,7 @@ pub fn detect_rollback(folder: &Path, now: Time) -> io::Result<Option<Time>> {
 /// # Errors
 /// If a file operation fails.
 pub fn mark_restored(folder: &Path) -> io::Result<()> {
-    replace(folder, "0\nrestored\n").map(drop)
-}
-
-fn replace(folder: &Path, text: &str) -> io::Result<File> {
-    let new = folder.join(IDENTITY_NEW);
-    let mut file = File::create(&new)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&new, folder.join(IDENTITY))?;
-    sync_folder(folder)?;
-    Ok(file)
+    replace(&folder.join(IDENTITY), b"0\nrestored\n").map(drop)
 }
 
 /// Identifies a file by its creation time. The inode number is only a fallback, because file systems reuse inode numbers.

@@ -4,6 +4,7 @@
 //! identify one exact version.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use headers::{ETag, Header as _, IfNoneMatch};
 
 /// Returns the version's digest in an entity tag of this relay. The quotes are optional, because a listing has none.
 pub(super) fn digest_of(tag: &str) -> Option<u64> {
@@ -13,35 +14,25 @@ pub(super) fn digest_of(tag: &str) -> Option<u64> {
 }
 
 /// The value of a conditional header: `*` or a list of entity tags.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct EntityTags(Vec<String>);
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct EntityTags(IfNoneMatch);
 
 impl EntityTags {
     /// Combines all headers with this name. Returns `None` if there are none.
     pub(super) fn read(headers: &HeaderMap, name: &HeaderName) -> Option<Self> {
-        let values = headers.get_all(name).iter();
-        let values: Vec<&str> = values.map(|it| it.to_str().unwrap_or_default()).collect();
-        // Splitting at every comma may cut a tag that this relay did not issue. That is harmless, because the relay's own
-        // tags contain no comma.
-        let tags = values.iter().flat_map(|value| value.split(','));
-        let tags = tags.map(|tag| tag.trim().to_owned()).collect();
-        (!values.is_empty()).then_some(Self(tags))
+        // `IfNoneMatch` has the weak comparison, which `IfMatch` lacks.
+        let tags = IfNoneMatch::decode(&mut headers.get_all(name).iter()).ok();
+        tags.filter(|_| headers.contains_key(name)).map(Self)
     }
 
-    /// Whether the header contains `*`, which matches any version.
+    /// Whether the header is `*`, which matches any version.
     pub(super) fn is_wildcard(&self) -> bool {
-        self.0.iter().any(|named| named == "*")
+        self.0 == IfNoneMatch::any()
     }
 
     /// Whether `tag` matches. `None` stands for a document that does not exist, and never matches.
     pub(super) fn name(&self, tag: Option<&HeaderValue>) -> bool {
-        let Some(tag) = tag else {
-            return false;
-        };
-        self.0.iter().any(|named| {
-            let plain = named.strip_prefix("W/");
-            named == "*" || plain.unwrap_or(named).as_bytes() == tag.as_bytes()
-        })
+        ETag::decode(&mut tag.into_iter()).is_ok_and(|tag| !self.0.precondition_passes(&tag))
     }
 }
 

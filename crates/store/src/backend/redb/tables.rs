@@ -173,7 +173,7 @@ impl Tables {
         open_to_sync(&new)?.sync_all()?;
         std::fs::rename(&new, path)?;
         let folder = path.parent().unwrap_or(Path::new("."));
-        crate::base::folder::sync_folder(folder)?;
+        crate::base::files::sync_folder(folder)?;
         Ok(tables)
     }
 
