@@ -1,26 +1,19 @@
 /**
  * Checks the reference pages against the source: the relay's flags, the error codes and the CLI's commands.
- * With `--write`, it first regenerates the table of flags.
+ * With `--write`, it first regenerates the table of flags, the tables of error codes and the package's type `ErrorCode`.
  */
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
+import { codesOf, errorPage, errorType, sections } from "./error-codes.js";
 import { report, root } from "./pages.js";
 
 const CONFIGURATION = "docs/relay/configuration.md";
 const FLAG_TABLE = /(?<=<!-- flags -->\n).*(?=<!-- \/flags -->)/s;
 /** A field of a clap struct: its doc comment and its `arg` attribute. */
 const ARGUMENT = /((?:^ +\/\/\/.*\n)+) +#\[arg\(([^]*?)\)\]$/gm;
-/** Codes that an app never gets as errors: they end a link, or the package catches them. */
-const INTERNAL_CODES = new Set([
-  "BAD_FRAME",
-  "FRAME_TOO_LARGE",
-  "NODE_ID_CLASH",
-  "TIMEOUT",
-  "FENCED",
-  "NOT_IN_SCHEMA",
-  "UNSUPPORTED",
-]);
+const ERRORS = "docs/reference/errors.md";
+const ERROR_TYPE = "wasm/ts/error-code.ts";
 
 /** @param {string} path @returns {string} */
 const read = (path) => readFileSync(join(root, path), "utf8");
@@ -55,29 +48,26 @@ function flagTable() {
 /** @type {string[]} */
 const problems = [];
 
-const configuration = read(CONFIGURATION).replace(FLAG_TABLE, flagTable);
-if (process.argv.includes("--write")) writeFileSync(join(root, CONFIGURATION), configuration);
-if (read(CONFIGURATION) !== configuration)
-  problems.push(`${CONFIGURATION}: the flags are outdated; run npm run flags --prefix docs`);
+/** @param {string} path @param {string} text */
+function generate(path, text) {
+  if (process.argv.includes("--write")) writeFileSync(join(root, path), text);
+  if (read(path) !== text) problems.push(`${path} is outdated; run npm run generate --prefix docs`);
+}
 
-const protocol = read("crates/sync/src/base/error.rs");
-const client = sources("wasm/ts") + sources("wasm/src");
-const raised = new Set([
-  ...captures(protocol, /^ +\w+ = \d+, "(\w+)";$/gm),
-  ...captures(protocol, /^ +([A-Z_]+) = \d+;$/gm),
-  ...captures(client, /(?:DriftwoodError|Failure::new|Failure::thrown)\(\s*"([A-Z_]+)"/g),
-]);
-const documented = new Set(
-  captures(read("docs/reference/errors.md") + read("docs/reference/limits.md"), /`([A-Z_]+)`/g),
-);
-for (const code of raised) {
-  if (!documented.has(code) && !INTERNAL_CODES.has(code)) problems.push(`docs/reference/errors.md: add ${code}`);
+generate(CONFIGURATION, read(CONFIGURATION).replace(FLAG_TABLE, flagTable));
+generate(ERRORS, errorPage(read(ERRORS)));
+generate(ERROR_TYPE, errorType());
+
+// The type admits any string, so the compiler does not notice a code that the list lacks.
+const listed = new Set([...sections.keys()].flatMap(codesOf));
+const script = sources("wasm/ts").replace(read(ERROR_TYPE), "");
+const limits = captures(read("docs/reference/limits.md"), /`([A-Z_]+)`/g);
+for (const code of new Set([...captures(script, /DriftwoodError\(\s*"([A-Z_]+)"/g), ...limits])) {
+  if (!listed.has(code)) problems.push(`crates/client-core/src/code.rs: add ${code}`);
 }
-const everySource = client + sources("crates/client-core/src") + sources("relay/src");
-for (const code of documented) {
-  if (!raised.has(code) && !everySource.includes(`"${code}"`))
-    problems.push(`docs/reference: the source has no code ${code}`);
-}
+const rust = ["wasm/src", "crates/sync/src", "crates/client-core/src", "relay/src"].map(sources).join("\n");
+const used = new Set(captures(script + rust, /(?:"|code::|^ +(?=\w+ = \d+;))([A-Z_]+)\b/gm));
+for (const code of listed.difference(used)) problems.push(`crates/client-core/src/code.rs: nothing raises ${code}`);
 
 const [commandEnum] = captures(read("cli/src/args.rs"), /enum Command \{\n(.*?)^\}/gms);
 const commands = captures(commandEnum, /^ {4}([A-Z]\w+)/gm).map((variant) => variant.toLowerCase());
@@ -85,4 +75,4 @@ for (const command of commands) {
   if (!read("docs/reference/cli.md").includes(`\`${command}\``)) problems.push(`docs/reference/cli.md: add ${command}`);
 }
 
-report(`the relay's flags, ${raised.size} error codes and ${commands.length} commands`, problems);
+report(`the relay's flags, ${listed.size} error codes and ${commands.length} commands`, problems);

@@ -2,6 +2,7 @@
 export type { AttachmentOptions, AttachmentRef } from "./attachment-types.js";
 export { onSaving, type SavingState } from "./badge.js";
 export { DriftwoodError, UnsentError } from "./error.js";
+export type { ErrorCode } from "./error-code.js";
 export type { AssignOptions, ChangePath, InsertMapsOptions, ObservedChange, Observer, ObserverEvent, TransactOptions } from "./observe-types.js";
 export { persist } from "./persistence.js";
 export { randomId } from "./random-id.js";

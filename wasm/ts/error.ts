@@ -1,3 +1,4 @@
+import type { ErrorCode } from "./error-code.js";
 import type { DriftwoodErrorShape } from "./types.js";
 
 const BRAND = Symbol.for("DriftwoodError");
@@ -7,7 +8,7 @@ export class DriftwoodError extends Error implements DriftwoodErrorShape {
   override readonly name = "DriftwoodError";
 
   constructor(
-    readonly code: string,
+    readonly code: ErrorCode,
     message: string,
     options?: ErrorOptions,
   ) {

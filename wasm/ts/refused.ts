@@ -1,4 +1,5 @@
 /** The work that relays have refused: its entries, and who is told when they change. */
+import type { ErrorCode } from "./error-code.js";
 import { attachmentHooks } from "./attachment-hooks.js";
 import { checkedFunction } from "./check.js";
 import type { RawClient, RawRefused } from "./core.js";
@@ -42,7 +43,7 @@ export interface Refused {
   /** When the refusal arrived, in Unix milliseconds. */
   readonly time: number;
   /** The relay's error code, such as `RULE_REFUSED`, `FORBIDDEN` or `QUOTA_BYTES`. */
-  readonly code: string;
+  readonly code: ErrorCode;
   /** The rule's message, or the explanation of the code. */
   readonly message: string;
   /** The paths that the rule or schema objects to, such as `meta.author`. */

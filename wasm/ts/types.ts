@@ -6,6 +6,7 @@
  * - snapshots are plain, deeply frozen values, and a part that did not change keeps its identity;
  * - every offset into a text counts UTF-16 code units, like JavaScript's strings.
  */
+import type { ErrorCode } from "./error-code.js";
 import type { AttachmentOptions, AttachmentRef } from "./attachment-types.js";
 import type { Container, DocCounter, DocList, DocMap, DocSet, DocText, DocTree } from "./container-types.js";
 import type { Vault } from "./encryption/vault.js";
@@ -229,7 +230,7 @@ export interface Status {
   /** What the relay allows. It is `"unknown"` until a relay has answered, which is before `synced`, and `"write"` without a relay. */
   readonly access: "read" | "write" | "none" | "unknown";
   /** The reason while `state` is `"refused"`, such as `UNAUTHENTICATED`, `FORBIDDEN`, `ORIGIN_REFUSED` or `WRONG_ADDRESS`. */
-  readonly refusal: { readonly code: string; readonly message: string } | undefined;
+  readonly refusal: { readonly code: ErrorCode; readonly message: string } | undefined;
 }
 
 /**
@@ -301,7 +302,7 @@ export interface HiddenEdit {
 /** The shape of every error thrown, rejected or reported: an `Error` with a `code` that stays the same. */
 export interface DriftwoodErrorShape extends Error {
   readonly name: "DriftwoodError";
-  readonly code: string;
+  readonly code: ErrorCode;
 }
 
 /** An open document. `S` is what `toJSON` shows of it, and `P` what people say about themselves: both are yours to declare. */

@@ -35,6 +35,7 @@ pub mod address;
 pub mod attachments;
 mod client;
 mod clock;
+pub mod code;
 mod command;
 mod comparison;
 mod comparison_state;

@@ -19,6 +19,7 @@ pub use self::machine::Transfers;
 use crate::attachments::{
     FileId, FileState, OutboxEntry, Reference, References, Retry, StoredFile,
 };
+use crate::code;
 
 /// How long a prefetch waits for files that the relay lacks. A long poll that has begun by then may add 20 seconds.
 pub const PREFETCH_WAIT: Duration = Duration::from_secs(10);
@@ -277,7 +278,7 @@ fn refusal<E: TransferError>(code: &str, message: impl Into<String>) -> E {
 
 fn damaged<E: TransferError>(FileId { sha256, .. }: &FileId) -> E {
     refusal(
-        "STORE_CORRUPT",
+        code::STORE_CORRUPT,
         format!(
             "the local copy of attachment {sha256} is damaged; attach the file again, or discard it"
         ),

@@ -12,6 +12,7 @@ use std::fmt;
 use std::panic::RefUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use crate::code;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use chacha20poly1305::aead::{Aead as _, AeadInOut as _, Payload};
@@ -86,10 +87,10 @@ impl VaultError {
             | Self::NoKeys
             | Self::MalformedKey(_)
             | Self::OutsideVault(_)
-            | Self::EmptyPassphrase => "INVALID_ARGUMENT",
-            Self::WrongPassphrase => "WRONG_PASSPHRASE",
-            Self::NoRandomness => "UNAVAILABLE",
-            Self::DamagedFile => "DECRYPTION_FAILED",
+            | Self::EmptyPassphrase => code::INVALID_ARGUMENT,
+            Self::WrongPassphrase => code::WRONG_PASSPHRASE,
+            Self::NoRandomness => code::UNAVAILABLE,
+            Self::DamagedFile => code::DECRYPTION_FAILED,
         }
     }
 }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use driftwood_client_core::attachments::{key_secret, reference_key};
+use driftwood_client_core::code;
 use driftwood_client_core::transfers::Wait;
 use driftwood_client_core::vault::FileKey;
 use driftwood_crdt::{Item, Value};
@@ -108,7 +109,7 @@ impl AttachmentRef {
         self.key = Some(
             key_secret(key, &self.sha256)
                 .and_then(FileKey::parse)
-                .ok_or_else(|| Error::attachment("INVALID_ARGUMENT", problem))?,
+                .ok_or_else(|| Error::attachment(code::INVALID_ARGUMENT, problem))?,
         );
         Ok(self)
     }
@@ -148,7 +149,7 @@ pub(crate) fn is_sha256(text: &str) -> bool {
 
 fn invalid() -> Error {
     Error::attachment(
-        "INVALID_ARGUMENT",
+        code::INVALID_ARGUMENT,
         "expected an attachment reference with a sha256 and a size, as `Document::attach` returns it",
     )
 }

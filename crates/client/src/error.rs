@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use driftwood_client_core::code;
 use driftwood_client_core::driver;
 use driftwood_crdt::{EditError, JournalError, MergeError};
 use driftwood_net::dialer::DialError;
@@ -266,7 +267,7 @@ impl From<driver::Error<Self>> for Error {
             | E::UploadFailed(_, cause)
             | E::DownloadFailed(_, cause) => cause,
             E::NotEncrypted => Self::encryption(
-                "INVALID_ARGUMENT",
+                code::INVALID_ARGUMENT,
                 "a plain document cannot be resealed; use a name that contains `.e2ee/`",
             ),
             // A repo has one user, no asynchronous edits and no documents in memory, and no other client removes its open documents.

@@ -4,6 +4,7 @@
 use std::rc::{Rc, Weak};
 
 use driftwood_client_core::attachments::{hides_removed_files, references};
+use driftwood_client_core::code;
 use driftwood_client_core::driver::State;
 use driftwood_client_core::driver::io::Storage as _;
 use driftwood_client_core::storage::backend::{Range, Row, Write};
@@ -123,7 +124,7 @@ impl RawClient {
 
     fn store(&self) -> Result<Rc<Store>, Failure> {
         let store = self.running().and_then(|client| client.store());
-        store.ok_or_else(|| Failure::new("STORAGE_UNAVAILABLE", "storage is not connected"))
+        store.ok_or_else(|| Failure::new(code::STORAGE_UNAVAILABLE, "storage is not connected"))
     }
 }
 

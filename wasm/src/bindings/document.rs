@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use driftwood_client_core::code;
 use driftwood_crdt::{
     Doc, Dot, Item, Kind, LoadError, NodeEdit, NodeRef, PathSegment, VersionVector,
 };
@@ -53,7 +54,7 @@ pub(crate) async fn open(name: &str, selection: Selection, sink: Sink) -> Result
 }
 
 pub(crate) fn document_name(name: &str) -> Result<DocumentName, Failure> {
-    DocumentName::new(name).map_err(|error| Failure::new("LIMIT_NAME", error.to_string()))
+    DocumentName::new(name).map_err(|error| Failure::new(code::LIMIT_NAME, error.to_string()))
 }
 
 fn level(number: u8) -> Level {
@@ -285,7 +286,7 @@ impl RawDocument {
         let max = driftwood_sync::client_decoded_limit(bytes.len());
         if driftwood_crdt::codec::exceeds_decoded_size(bytes, max) {
             let message = format!("the imported data expands beyond the limit of {max} bytes");
-            return Err(Failure::new("LIMIT_DELTA", message));
+            return Err(Failure::new(code::LIMIT_DELTA, message));
         }
         memory::reserve_for(bytes.len());
         match Doc::load_with(self.0.replica(), bytes, false, self.0.is_encrypted()) {
@@ -296,7 +297,7 @@ impl RawDocument {
             Err(error) => self
                 .0
                 .import(bytes)
-                .map_err(|_| Failure::new("BAD_BYTES", error.to_string()))?,
+                .map_err(|_| Failure::new(code::BAD_BYTES, error.to_string()))?,
         }
         self.0.repair_copies();
         Ok(())
@@ -334,7 +335,7 @@ impl RawDocument {
             match fill.call0(&JsValue::UNDEFINED) {
                 Ok(_) => Ok(()),
                 // The wrapper rethrows the original error.
-                Err(error) => Err(Failure::thrown("INTERNAL", &error)),
+                Err(error) => Err(Failure::thrown(code::INTERNAL, &error)),
             }
         })
     }

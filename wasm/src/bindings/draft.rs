@@ -3,6 +3,7 @@
 //! A draft is like a seed, but starts from the document's content. `driftwood-sync/yjs` derives the replica ID from the edit, so
 //! replicas that make the same edit write the same dots.
 
+use driftwood_client_core::code;
 use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 use js_sys::{Array, Function};
 use wasm_bindgen::prelude::*;
@@ -50,7 +51,7 @@ impl RawDocument {
         let filled = fill.call0(&JsValue::UNDEFINED);
         document.seeding.set(was_seeding);
         let mut copy = document.doc.replace(original);
-        filled.map_err(|error| Failure::thrown("INTERNAL", &error))?;
+        filled.map_err(|error| Failure::thrown(code::INTERNAL, &error))?;
         let mut delta = copy.edit(0).commit();
         delta.set_dependencies(document.doc.borrow().version());
         Ok(delta)

@@ -1,5 +1,6 @@
 //! Erasure: permanent deletion, which neither undo nor the journal can reverse.
 
+use driftwood_client_core::code;
 use driftwood_crdt::{EditError, Kind, ListEdit, MapEdit, NodeEdit, SetEdit, TextEdit, TreeEdit};
 use js_sys::{Array, JsString};
 use wasm_bindgen::prelude::*;
@@ -135,7 +136,7 @@ impl RawDocument {
         self.document().forget_erased();
         if !is_found {
             let message = "erase found nothing; content that was deleted earlier stays in the history until you call forget";
-            let warning = Failure::new("NOTHING_ERASED", message);
+            let warning = Failure::new(code::NOTHING_ERASED, message);
             self.document().tell(Event::Warning(warning));
         }
     }

@@ -1,5 +1,6 @@
 //! The methods that `driftwood-sync/history` needs.
 
+use driftwood_client_core::code;
 use driftwood_client_core::restore::Restore;
 use driftwood_crdt::{Delta, Doc, Kind};
 use js_sys::Array;
@@ -54,7 +55,7 @@ impl RawDocument {
         memory::reserve_for(state.len());
         let mut past = Doc::new(document.replica());
         past.merge_encoded(state)
-            .map_err(|error| Failure::new("BAD_BYTES", error.to_string()))?;
+            .map_err(|error| Failure::new(code::BAD_BYTES, error.to_string()))?;
         let mut paths = Vec::new();
         for handle in only {
             paths.push(document.handles.borrow().path(handle)?.clone());

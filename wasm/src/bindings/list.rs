@@ -1,5 +1,6 @@
 //! Lists.
 
+use driftwood_client_core::code;
 use driftwood_crdt::limits::DEPTH_MAX;
 use driftwood_crdt::{Dot, EditError, Item, Kind, ListEdit, MapEdit, NodeEdit, Value, ValueMap};
 use js_sys::Array;
@@ -188,7 +189,7 @@ type Layout<'a> = (usize, &'a [String]);
 fn check_record(fields: &ValueMap, (depth, texts): Layout<'_>, room: usize) -> Result<(), Failure> {
     let message = "containers can be nested at most 64 deep";
     let enter =
-        |room: usize| (room.checked_sub(1)).ok_or_else(|| Failure::new("LIMIT_DEPTH", message));
+        |room: usize| (room.checked_sub(1)).ok_or_else(|| Failure::new(code::LIMIT_DEPTH, message));
     let room = enter(room)?;
     for (key, value) in fields {
         driftwood_crdt::check_key(key)?;

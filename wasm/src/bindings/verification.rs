@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use driftwood_client_core::code;
 use driftwood_client_core::driver::Verdict;
 use driftwood_client_core::storage::backend::{Key, Part, Range, Write};
 use driftwood_client_core::storage::changes::Changes;
@@ -56,7 +57,7 @@ pub fn check_stored_login(setup: JsValue, token_hash: String) -> Promise {
             return Ok(JsValue::UNDEFINED);
         }
         let message = "the token has expired or no relay has accepted it, so it cannot select a user's stored documents; pass relay to verify it, or a namespace to work offline";
-        Err(Failure::new("UNAUTHENTICATED", message))
+        Err(Failure::new(code::UNAUTHENTICATED, message))
     })
 }
 
@@ -103,14 +104,14 @@ async fn verify(
             let row = [][..].into();
             (Ok(true), (!is_stored).then_some(Some(row)))
         }
-        Verdict::Refused(refusal) if refusal.code == "UNAUTHENTICATED" => {
+        Verdict::Refused(refusal) if refusal.code == code::UNAUTHENTICATED => {
             (Err(refusal), is_stored.then_some(None))
         }
         _ if passes_offline => return Ok(false),
         Verdict::Refused(refusal) => return Err(refusal),
         Verdict::Unreachable => {
             let message = "no relay can be reached to verify the token; try again later, or pass a namespace to work offline";
-            return Err(Failure::new("OFFLINE", message));
+            return Err(Failure::new(code::OFFLINE, message));
         }
     };
     if let Some((database, value)) = database.zip(change) {

@@ -1,6 +1,7 @@
 //! Asks the server at a relay's address why a WebSocket has failed.
 
 use driftwood_client_core::address::{self, Endpoint, TlsFault};
+use driftwood_client_core::code;
 use driftwood_sync::ProtocolError;
 use js_sys::{Object, Promise, Reflect};
 use wasm_bindgen::prelude::*;
@@ -36,14 +37,16 @@ pub(super) async fn refusal(endpoints: &[Endpoint]) -> Option<Failure> {
         let (status, body) = answer.unwrap_or((0, JsValue::NULL));
         let field = |name| host::member(&body, name).as_string();
         match field("code").as_deref() {
-            Some("ORIGIN_REFUSED") => {
+            Some(code::ORIGIN_REFUSED) => {
                 let origin = host::member(&host::global("location"), "origin").as_string()?;
                 let message = format!(
                     "the relay does not allow this page's origin; start it with --allow-origin {origin}"
                 );
-                return Some(Failure::new("ORIGIN_REFUSED", message));
+                return Some(Failure::new(code::ORIGIN_REFUSED, message));
             }
-            Some("REMOTE_REFUSED") => return Some(Failure::new("REMOTE_REFUSED", field("error")?)),
+            Some(code::REMOTE_REFUSED) => {
+                return Some(Failure::new(code::REMOTE_REFUSED, field("error")?));
+            }
             _ => statuses.push(status),
         }
     }

@@ -7,6 +7,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use driftwood_client_core::address::Endpoint;
+use driftwood_client_core::code;
 use driftwood_sync::Backoff;
 use js_sys::{ArrayBuffer, Function, Uint8Array};
 use wasm_bindgen::prelude::*;
@@ -447,7 +448,7 @@ impl Socket {
         self.is_probing.set(false);
         if self.wanted.get() && !self.is_open() {
             // A proxy is at fault only if the relay was reachable both before and after the attempt.
-            let has_reached = (refusal.as_ref()).is_some_and(|it| it.code == "UPGRADE_BLOCKED");
+            let has_reached = (refusal.as_ref()).is_some_and(|it| it.code == code::UPGRADE_BLOCKED);
             self.has_probe_reached.set(has_reached);
             (self.emit)(Event::Explained(
                 refusal.filter(|_| follows_probe || !has_reached),
@@ -483,6 +484,6 @@ fn blocked(url: &str, error: &JsValue) -> Option<Failure> {
     host::global("WebSocket").is_function().then(|| {
         let cause = describe(error);
         let message = format!("the browser blocked the connection to {url}; an https:// page needs a wss:// address ({cause})");
-        Failure::new("CONNECTION_BLOCKED", message)
+        Failure::new(code::CONNECTION_BLOCKED, message)
     })
 }

@@ -1,6 +1,7 @@
 //! Converts values between Rust and JavaScript. Document values bypass serde, so that results are frozen and an error
 //! names the part that cannot be stored.
 
+use driftwood_client_core::code;
 use driftwood_crdt::limits::{DEPTH_MAX, VALUE_BYTES_MAX};
 use driftwood_crdt::{Dot, ReplicaId, Value};
 use js_sys::{Array, BigInt, JsString, Object, Reflect, Uint8Array};
@@ -29,7 +30,7 @@ pub(crate) fn string(js: &JsString) -> Result<String, Failure> {
     let replaced = text.chars().any(|c| c == char::REPLACEMENT_CHARACTER);
     if replaced && !js.is_valid_utf16() {
         return Err(Failure::new(
-            "SPLIT_SURROGATE",
+            code::SPLIT_SURROGATE,
             "the text contains half a surrogate pair",
         ));
     }
@@ -56,7 +57,7 @@ pub(crate) fn set_element(js: &JsValue) -> Result<Option<Value>, Failure> {
         ..Converter::new()
     };
     match converter.value(js) {
-        Err(failure) if failure.code == "LIMIT_VALUE" => Ok(None),
+        Err(failure) if failure.code == code::LIMIT_VALUE => Ok(None),
         result => result.map(Some),
     }
 }
@@ -122,7 +123,7 @@ impl Converter {
         } else {
             return Ok(());
         };
-        Err(Failure::new("LIMIT_VALUE", message))
+        Err(Failure::new(code::LIMIT_VALUE, message))
     }
 
     fn count_stored(&mut self, bytes: usize) -> Result<(), Failure> {
@@ -132,7 +133,7 @@ impl Converter {
     fn nested(&mut self, js: &JsValue, depth: usize) -> Result<Value, Failure> {
         if depth > DEPTH_MAX {
             return Err(Failure::new(
-                "LIMIT_DEPTH",
+                code::LIMIT_DEPTH,
                 "the value is nested deeper than 64 levels",
             ));
         }
@@ -168,14 +169,15 @@ impl Converter {
             return Ok(Value::Bytes(bytes.to_vec()));
         }
         if js.is_bigint() {
-            let number = i64::try_from(js.clone())
-                .map_err(|_| Failure::new("INVALID_VALUE", "the bigint does not fit in 64 bits"))?;
+            let number = i64::try_from(js.clone()).map_err(|_| {
+                Failure::new(code::INVALID_VALUE, "the bigint does not fit in 64 bits")
+            })?;
             return Ok(Value::Int(number));
         }
         match prototype {
             Some(prototype) if is_plain(&prototype)? => self.object(js.unchecked_ref(), depth),
             _ => Err(Failure::new(
-                "INVALID_VALUE",
+                code::INVALID_VALUE,
                 "only null, booleans, numbers, bigints, strings, Uint8Array, arrays and plain objects can be \
                  stored",
             )),
@@ -224,7 +226,7 @@ impl Converter {
     reason = "`map_err` passes the error by value"
 )]
 fn thrown(error: JsValue) -> Failure {
-    Failure::thrown("INVALID_VALUE", &error)
+    Failure::thrown(code::INVALID_VALUE, &error)
 }
 
 fn prototype_of(object: &JsValue) -> Result<Object, Failure> {

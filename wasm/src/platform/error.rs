@@ -1,5 +1,6 @@
 //! The crate's error type. JavaScript receives it as a `DriftwoodError` with a stable `code`.
 
+use driftwood_client_core::code;
 use driftwood_client_core::storage::backend;
 use driftwood_client_core::{MergeRefusal, driver};
 use driftwood_crdt::{
@@ -12,7 +13,7 @@ use wasm_bindgen::JsValue;
 /// An error with a stable code and a readable message.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Failure {
-    /// The stable code, as listed in `docs/reference/errors.md`.
+    /// The stable [`code`].
     pub code: &'static str,
     /// The explanation, which may change between versions. It holds no document content except the key path of a
     /// refused value.
@@ -30,7 +31,7 @@ impl Failure {
 
     /// An `INVALID_ARGUMENT` failure.
     pub(crate) fn argument(message: impl Into<String>) -> Self {
-        Self::new("INVALID_ARGUMENT", message)
+        Self::new(code::INVALID_ARGUMENT, message)
     }
 
     /// Prefixes the message with the index of the failed operation.
@@ -42,20 +43,20 @@ impl Failure {
     /// Recovers a failure that passed through JavaScript as an `Error`.
     pub(crate) fn from_js(error: &JsValue) -> Self {
         const CODES: [&str; 7] = [
-            "FENCED",
-            "FORMAT_TOO_NEW",
-            "STORAGE_FAILED",
-            "STORAGE_FULL",
-            "STORAGE_UNAVAILABLE",
-            "STORE_CORRUPT",
-            "TOKEN_FAILED",
+            code::FENCED,
+            code::FORMAT_TOO_NEW,
+            code::STORAGE_FAILED,
+            code::STORAGE_FULL,
+            code::STORAGE_UNAVAILABLE,
+            code::STORE_CORRUPT,
+            code::TOKEN_FAILED,
         ];
         let code = crate::platform::host::member(error, "code").as_string();
         let known = CODES
             .into_iter()
             .find(|known| code.as_deref() == Some(*known));
         let message = crate::platform::host::member(error, "message").as_string();
-        Self::new(known.unwrap_or("INTERNAL"), message.unwrap_or_default())
+        Self::new(known.unwrap_or(code::INTERNAL), message.unwrap_or_default())
     }
 
     /// Wraps a JavaScript exception in a failure with the given code.
@@ -107,15 +108,15 @@ impl From<Failure> for JsValue {
 impl From<EditError> for Failure {
     fn from(error: EditError) -> Self {
         let code = match &error {
-            EditError::OutOfBounds { .. } | EditError::BadRange { .. } => "OUT_OF_RANGE",
-            EditError::SplitsCharacter { .. } => "SPLIT_SURROGATE",
+            EditError::OutOfBounds { .. } | EditError::BadRange { .. } => code::OUT_OF_RANGE,
+            EditError::SplitsCharacter { .. } => code::SPLIT_SURROGATE,
             EditError::WrongKind { .. } | EditError::ValueThere | EditError::OtherKind { .. } => {
-                "WRONG_KIND"
+                code::WRONG_KIND
             }
-            EditError::Deleted => "DELETED",
-            EditError::Cycle => "CYCLE",
+            EditError::Deleted => code::DELETED,
+            EditError::Cycle => code::CYCLE,
             EditError::Limit { .. } => limit_code(error.exceeded()),
-            _ => "INVALID_ARGUMENT",
+            _ => code::INVALID_ARGUMENT,
         };
         Self::new(code, error.to_string())
     }
@@ -125,9 +126,9 @@ impl From<SeedError> for Failure {
     fn from(error: SeedError) -> Self {
         let code = match error {
             SeedError::Edit(error) => return error.into(),
-            SeedError::Changed => "SEED_CHANGED",
-            SeedError::NotTheSame => "SEED_NOT_THE_SAME",
-            _ => "LIMIT",
+            SeedError::Changed => code::SEED_CHANGED,
+            SeedError::NotTheSame => code::SEED_NOT_THE_SAME,
+            _ => code::LIMIT,
         };
         Self::new(code, error.to_string())
     }
@@ -141,12 +142,12 @@ impl From<DeltaError> for Failure {
 
 fn limit_code(limit: Option<Limit>) -> &'static str {
     match limit {
-        Some(Limit::ContainerDepth | Limit::ValueDepth) => "LIMIT_DEPTH",
-        Some(Limit::KeyBytes) => "LIMIT_KEY",
-        Some(Limit::ValueBytes) => "LIMIT_VALUE",
-        Some(Limit::Counter) => "LIMIT_COUNTER",
-        Some(Limit::Replicas) => "LIMIT_REPLICAS",
-        _ => "LIMIT",
+        Some(Limit::ContainerDepth | Limit::ValueDepth) => code::LIMIT_DEPTH,
+        Some(Limit::KeyBytes) => code::LIMIT_KEY,
+        Some(Limit::ValueBytes) => code::LIMIT_VALUE,
+        Some(Limit::Counter) => code::LIMIT_COUNTER,
+        Some(Limit::Replicas) => code::LIMIT_REPLICAS,
+        _ => code::LIMIT,
     }
 }
 
@@ -158,7 +159,7 @@ impl From<ImportError> for Failure {
                 Self::new(MergeRefusal::from(error).code.as_str(), message)
             }
             ImportError::Decode(error) => error.into(),
-            _ => Self::new("BAD_BYTES", error.to_string()),
+            _ => Self::new(code::BAD_BYTES, error.to_string()),
         }
     }
 }
@@ -171,7 +172,7 @@ impl From<MergeError> for Failure {
 
 impl From<DecodeError> for Failure {
     fn from(error: DecodeError) -> Self {
-        Self::new("BAD_BYTES", error.to_string())
+        Self::new(code::BAD_BYTES, error.to_string())
     }
 }
 
@@ -187,92 +188,92 @@ impl From<driver::Error<Self>> for Failure {
         use driver::Error as E;
         let not_uploaded = |what: &str, cause: Self| {
             Self::new(
-                "UPLOAD_FAILED",
+                code::UPLOAD_FAILED,
                 format!("{what}: {} ({})", cause.message, cause.code),
             )
         };
         let (code, message) = match error {
-            E::AlreadyOpen => ("INVALID_ARGUMENT", "the document is already open"),
+            E::AlreadyOpen => (code::INVALID_ARGUMENT, "the document is already open"),
             E::AccountChanged => (
-                "ACCOUNT_CHANGED",
+                code::ACCOUNT_CHANGED,
                 "the document was closed because this copy belongs to another user; open it again to get the current user's copy",
             ),
             E::OtherUsersToken => (
-                "TOKEN_FAILED",
+                code::TOKEN_FAILED,
                 "the token function returned another user's token; open the documents in that user's namespace",
             ),
             E::UnrelatedRelay(home) => {
                 let message = format!(
                     "the stored documents belong to {home}, and this relay shares no history with it, so nothing was sent; use a namespace for each relay, or pass newRelay: true to move them"
                 );
-                return Self::new("UNRELATED_RELAY", message);
+                return Self::new(code::UNRELATED_RELAY, message);
             }
             E::Destroyed => (
-                "DESTROYED",
+                code::DESTROYED,
                 "the document was closed because destroy() or wipe() deleted it from this device",
             ),
             E::Wiped => (
-                "DESTROYED",
+                code::DESTROYED,
                 "the workspace was closed because wipe() deleted it from this device",
             ),
             E::Incomplete => (
-                "STORAGE_UNAVAILABLE",
+                code::STORAGE_UNAVAILABLE,
                 "the documents on this device cannot be read, because IndexedDB is failing; try again later",
             ),
-            E::Closed => ("CLOSED", "the document was closed"),
+            E::Closed => (code::CLOSED, "the document was closed"),
             E::NotEncrypted => (
-                "INVALID_ARGUMENT",
+                code::INVALID_ARGUMENT,
                 "reseal needs an encrypted document with a relay",
             ),
-            E::WorkspaceClosed => ("CLOSED", "the workspace was closed"),
+            E::WorkspaceClosed => (code::CLOSED, "the workspace was closed"),
             E::NotDownloaded(name) => {
                 let message =
                     format!("\"{name}\" must be downloaded first, and no relay is connected");
-                return Self::new("OFFLINE", message);
+                return Self::new(code::OFFLINE, message);
             }
             E::NoAnswer(name) => {
                 let message =
                     format!("\"{name}\" must be downloaded first, and the relay does not answer");
-                return Self::new("OFFLINE", message);
+                return Self::new(code::OFFLINE, message);
             }
             E::Blocked(name) => {
                 let message = format!(
                     "the call on \"{name}\" has waited ten seconds for an asynchronous update() function, and has changed nothing; await that update first, and do not make the call inside its function"
                 );
-                return Self::new("CALL_BLOCKED", message);
+                return Self::new(code::CALL_BLOCKED, message);
             }
             E::Expired(name) => {
                 let message = format!(
                     "\"{name}\" has expired, so there is nothing to restore; edit it to start a new document"
                 );
-                return Self::new("DISCARDED", message);
+                return Self::new(code::DISCARDED, message);
             }
             E::Forbidden(name) => {
                 let message = format!("this user has no write access to \"{name}\"");
-                return Self::new("FORBIDDEN", message);
+                return Self::new(code::FORBIDDEN, message);
             }
             E::Revoked(name) => {
                 let message = format!(
                     "\"{name}\" was closed and removed from this device, because this user may no longer read it; refused() lists any unsent changes"
                 );
-                return Self::new("FORBIDDEN", message);
+                return Self::new(code::FORBIDDEN, message);
             }
             E::SetAside(code, message) => return Self::new(code.as_str(), message),
             E::NoRefusedWork(_) => (
-                "INVALID_ARGUMENT",
+                code::INVALID_ARGUMENT,
                 "this refused work was already retried or dropped",
             ),
             E::RetryInDeleted(_) => (
-                "DELETED",
+                code::DELETED,
                 "this refused work changes a list element or tree node that was deleted; copy what you need from its `changes`, and drop it",
             ),
             E::NotSetAside(name) => {
                 let message = format!(
                     "the refused work stays in \"{name}\", because taking it out needs a relay connection"
                 );
-                return Self::new("OFFLINE", message);
+                return Self::new(code::OFFLINE, message);
             }
-            E::Unreadable(cause) => return Self::new("STORAGE_UNAVAILABLE", cause.message),
+            E::Unreadable(cause) => return Self::new(code::STORAGE_UNAVAILABLE, cause.message),
             E::OutboxUnreadable(cause) => {
                 return not_uploaded("the outbox could not be read", cause);
             }
@@ -293,7 +294,7 @@ impl From<driver::Error<Self>> for Failure {
                 let message = format!(
                     "changes to \"{first}\"{others} exist only in memory, and {cause}; they are lost when this process or page ends, unless you pass a `storage`"
                 );
-                return Self::new("UNSENT_CHANGES", message);
+                return Self::new(code::UNSENT_CHANGES, message);
             }
             E::DownloadFailed(name, cause) => {
                 let message = format!("\"{name}\" could not be synced: {}", cause.message);

@@ -6,6 +6,7 @@ use wasm_bindgen::{JsCast, JsValue};
 
 use crate::platform::error::Failure;
 use crate::platform::host;
+use driftwood_client_core::code;
 
 /// A type that can be read from a JavaScript value.
 pub(crate) trait FromJs: Sized {
@@ -73,5 +74,5 @@ pub(crate) fn argument<T: FromJs>(value: JsValue, name: &str) -> Result<T, Failu
 }
 
 fn wrong_type(name: &str) -> Failure {
-    Failure::new("INVALID_ARGUMENT", format!("{name} has the wrong type"))
+    Failure::new(code::INVALID_ARGUMENT, format!("{name} has the wrong type"))
 }

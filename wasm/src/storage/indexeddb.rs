@@ -17,6 +17,7 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use driftwood_client_core::code;
 use driftwood_client_core::storage::backend::{
     self, Backend, Decide, FENCED, Fetched, Key, LockResult, Loss, Pending, Range, Step, Write,
 };
@@ -111,7 +112,10 @@ impl IndexedDb {
         let attempt = async move {
             let opened = opening::open(&me.name, extra_ms).await;
             me.reconnecting.take();
-            if opened.as_ref().is_err_and(|it| it.code == "FORMAT_TOO_NEW") {
+            if opened
+                .as_ref()
+                .is_err_and(|it| it.code == code::FORMAT_TOO_NEW)
+            {
                 me.report(Loss::Upgrade);
             }
             let connection = Connection::new(opened?, on_lost(Rc::downgrade(&me)));
@@ -333,10 +337,10 @@ fn on_lost(database: Weak<IndexedDb>) -> Rc<dyn Fn(Loss)> {
 fn failure(error: &JsValue) -> Failure {
     if host::member(error, "name") == "QuotaExceededError" {
         Failure::new(
-            "STORAGE_FULL",
+            code::STORAGE_FULL,
             "this site's storage quota is used up; free disk space or delete documents",
         )
     } else {
-        Failure::new("STORAGE_FAILED", describe(error))
+        Failure::new(code::STORAGE_FAILED, describe(error))
     }
 }

@@ -1,3 +1,4 @@
+import type { ErrorCode } from "../error-code.js";
 import type { DriftwoodError } from "../error.js";
 import type { Refused } from "../refused.js";
 import type { Doc, DocSnapshot, OfflineOptions, OpenOptions, Status, Unsubscribe, Warning } from "../types.js";
@@ -66,7 +67,7 @@ export interface WorkspaceStatus extends Pick<Status, "state" | "switchedOff" | 
   /** The number of documents, open or closed, with an edit, deletion or attachment that no relay has acknowledged. */
   readonly unsent: number;
   /** The documents, open or closed, that still hold changes which the relay refuses, and the encrypted ones that the keys fail for. They are sorted by name, and each has the error's code and message. */
-  readonly refused: readonly { readonly name: string; readonly code: string; readonly message: string }[];
+  readonly refused: readonly { readonly name: string; readonly code: ErrorCode; readonly message: string }[];
   /** The approximate size of the local copies, including deleted documents and excluding attachments. */
   readonly bytes: number;
   /** Counts documents while a download is running. */

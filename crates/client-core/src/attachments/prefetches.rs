@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use driftwood_sync::DocumentName;
 
 use super::{Command, Failure, Retry};
+use crate::code;
 
 const RUNNING_MAX: usize = 4;
 
@@ -57,7 +58,7 @@ impl<E> Prefetches<E> {
         let Some(failure) = failure else { return };
         let meaning = match (&*failure.code, failure.retry) {
             // The file's author may still be uploading it, or may never do so.
-            ("ATTACHMENT_MISSING" | "PURGED", _) => Ok(true),
+            (code::ATTACHMENT_MISSING | code::PURGED, _) => Ok(true),
             (_, Retry::Never) => Err(failure.error),
             _ => Ok(false),
         };

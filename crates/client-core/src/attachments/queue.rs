@@ -14,6 +14,7 @@ use super::{
     Attempt, Command, Failure, FileId, FileState, OutboxEntry, Reference, RemoteState, Retry,
     StoredFile, Summary, Written, references,
 };
+use crate::code;
 
 /// The attachment queue of one client. `E` is the shell's error type.
 #[derive(Debug)]
@@ -202,7 +203,7 @@ impl<E: Clone> Queue<E> {
     pub(crate) fn forget_report(&mut self, file: &FileId) {
         if let Some(upload) = self.uploads.all.get_mut(file) {
             // `is_synced` recognizes the files of a purged document by this code.
-            upload.reported.take_if(|code| &**code != "PURGED");
+            upload.reported.take_if(|code| &**code != code::PURGED);
         }
     }
 
@@ -302,7 +303,7 @@ impl<E: Clone> Queue<E> {
             if upload.is_listed && selects(file.document.as_str()) {
                 match &upload.refusal {
                     None => return Ok(false),
-                    Some(_) if upload.reported.as_deref() == Some("PURGED") => {}
+                    Some(_) if upload.reported.as_deref() == Some(code::PURGED) => {}
                     Some(error) => result = result.and(Err(error)),
                 }
             }

@@ -7,6 +7,7 @@ use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::Time;
 
 use super::{Attempt, Command, Ending, Failure, FileId, Retry};
+use crate::code;
 
 const RUNNING_MAX: u32 = 2;
 
@@ -151,7 +152,7 @@ impl<E: Clone> Uploads<E> {
         }
         let refusal = (retry == Retry::Never).then(|| error.clone());
         upload.refusal.clone_from(&refusal);
-        let is_expected = !is_open && upload.has_other_grants && &*code == "FORBIDDEN";
+        let is_expected = !is_open && upload.has_other_grants && &*code == code::FORBIDDEN;
         if !is_expected && upload.reported.as_ref() != Some(&code) {
             upload.reported = Some(code);
             out.push_back(Command::Report(file.clone(), error));

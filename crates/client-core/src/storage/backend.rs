@@ -15,14 +15,14 @@ pub const COMMITS: &str = "commit";
 
 /// The code of a write that was aborted and must be repeated, because its [fence](Transaction::Write) existed or the page was hidden.
 /// Apps never see it.
-pub const FENCED: &str = "FENCED";
+pub const FENCED: &str = crate::code::FENCED;
 /// The code of a write for which the disk has no room.
-pub const FULL: &str = "STORAGE_FULL";
+pub const FULL: &str = crate::code::STORAGE_FULL;
 
 /// A failure of the storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
-    /// The stable code, as `docs/reference/errors.md` lists it, or [`FENCED`].
+    /// The stable [code](crate::code).
     pub code: &'static str,
     /// The explanation.
     pub message: String,

@@ -20,6 +20,7 @@ use super::record::{self, Unreadable};
 use super::view::{BucketCache, Needs, View};
 use super::{fold, migration};
 use crate::activity::Activity;
+use crate::code;
 
 /// The most reads at a time. With two, the backend runs one while the page handles the other.
 const READS_MAX: u32 = 2;
@@ -148,7 +149,7 @@ impl Database {
     /// Returns the error that reports damaged rows, if this connection has set any aside.
     pub fn damage(&self) -> Option<Error> {
         let message = "damaged rows of the storage were set aside; their documents are downloaded again, and changes that no relay has may be lost";
-        (self.has_met_damage.get()).then(|| Error::new("STORE_CORRUPT", message))
+        (self.has_met_damage.get()).then(|| Error::new(code::STORE_CORRUPT, message))
     }
 
     /// Returns whether the connection is open, as far as the host has reported.
@@ -325,7 +326,7 @@ impl Database {
     async fn repair(&self, is_first: bool) -> Result<()> {
         if !is_first {
             return Err(Error::new(
-                "STORE_CORRUPT",
+                code::STORE_CORRUPT,
                 "the storage returns damaged rows",
             ));
         }

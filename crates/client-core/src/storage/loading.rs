@@ -8,6 +8,7 @@ use driftwood_sync::deletion;
 
 use super::backend::{Error, Result};
 use super::record::{self, Format, Kind, Unreadable, too_new};
+use crate::code;
 
 /// The stored records of a document, as pairs of key and bytes.
 pub type Records = Vec<(Rc<str>, Vec<u8>)>;
@@ -208,5 +209,5 @@ pub fn corrupt(keys: &[Rc<str>]) -> Option<Error> {
     let count = damaged.count();
     let mut message = count.to_string();
     message.push_str(" stored records of this document are damaged and were skipped");
-    (count > 0).then(|| Error::new("STORE_CORRUPT", message))
+    (count > 0).then(|| Error::new(code::STORE_CORRUPT, message))
 }

@@ -13,6 +13,7 @@ use driftwood_crdt::checksum::crc32;
 use driftwood_crdt::{ReplicaId, VersionVector};
 
 use super::backend::Error;
+use crate::code;
 
 const HEADER: usize = 6;
 /// The key prefix of snapshots. They sort before deltas, so they are loaded first.
@@ -112,7 +113,7 @@ pub enum Unreadable {
 /// Returns the error for [`Unreadable::TooNew`].
 pub(super) fn too_new() -> Error {
     let what = "this document was stored by a newer version of driftwood-sync; reload or upgrade";
-    Error::new("FORMAT_TOO_NEW", what)
+    Error::new(code::FORMAT_TOO_NEW, what)
 }
 
 /// Encodes a record that holds no content of an encrypted document.

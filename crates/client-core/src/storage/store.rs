@@ -19,6 +19,7 @@ use super::queries::Content;
 use super::removal::{self, Removal};
 use super::view::View;
 use super::{replica_pool, set_aside};
+use crate::code;
 use crate::driver::io::Replacement;
 use crate::driver::{Owner, Removal as _};
 
@@ -700,5 +701,5 @@ impl Store {
 
 fn cleared() -> Error {
     let message = "the browser has deleted this site's storage; open documents are stored again, but closed documents and attachments that no relay has are lost";
-    Error::new("STORAGE_CLEARED", message)
+    Error::new(code::STORAGE_CLEARED, message)
 }

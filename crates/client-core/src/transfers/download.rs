@@ -8,6 +8,7 @@ use driftwood_sync::DocumentName;
 use super::io::{Io, OnDrop, PART_TIMEOUT_MAX, answer, offline, unsupported};
 use super::{Answer, Command, Link, Request, Ticket, TransferError, Wait, Work, damaged, refusal};
 use crate::attachments::{FileId, FileState, POLL_PAUSE, Reference, References, StoredFile};
+use crate::code;
 
 const PART_BYTES: u64 = 1 << 20;
 
@@ -47,7 +48,7 @@ impl<E: TransferError> Io<E> {
                 task: None,
             };
             match download.fetch().await {
-                Err(error) if error.code() == "ATTACHMENT_MISSING" => missing = Err(error),
+                Err(error) if error.code() == code::ATTACHMENT_MISSING => missing = Err(error),
                 result => failed = failed.and(result),
             }
         }
@@ -67,9 +68,9 @@ impl<E: TransferError> Io<E> {
                     files.retain(|it| !listed.contains_key(&it.sha256));
                     requeues = true;
                 }
-                Err(error) if error.code() == "OFFLINE" => {}
+                Err(error) if error.code() == code::OFFLINE => {}
                 // A purged document accepts no upload, so its files are of no use to a relay.
-                Err(error) if error.code() == "PURGED" => files.clear(),
+                Err(error) if error.code() == code::PURGED => files.clear(),
                 Err(error) => return Err(error),
             }
         }
@@ -93,12 +94,12 @@ impl<E: TransferError> Io<E> {
                 Link::Online => match attempt().await {
                     Ok(value) => return Ok(value),
                     // The link has changed, and its new state decides.
-                    Err(error) if error.code() == "OFFLINE" => continue,
+                    Err(error) if error.code() == code::OFFLINE => continue,
                     Err(error) => Some(error.retry().delay(failures).ok_or(error)?),
                 },
                 Link::Absent => {
                     let message = "the attachment is not on this device, and no relay is configured; connect to one first";
-                    return Err(refusal("ATTACHMENT_MISSING", message));
+                    return Err(refusal(code::ATTACHMENT_MISSING, message));
                 }
                 Link::Refused(error) => return Err(error),
                 Link::Offline if wait == Wait::Never => return Err(offline()),
@@ -213,7 +214,7 @@ impl<E: TransferError> Download<E> {
         };
         loop {
             match io.retry(wait, || self.request_part()).await {
-                Err(error) if error.code() == "ATTACHMENT_MISSING" && may_wait() => {}
+                Err(error) if error.code() == code::ATTACHMENT_MISSING && may_wait() => {}
                 result => return result,
             }
             let status = io.retry(wait, || io.status(&self.file, Some("stored")));
@@ -249,7 +250,7 @@ impl<E: TransferError> Download<E> {
         let part = match io.request(request, PART_TIMEOUT_MAX).await {
             Ok(Answer::Range(part, is_partial)) if is_partial || length == size => part,
             Ok(_) => return Err(unsupported("the relay ignores Range headers")),
-            Err(error) if error.code() == "BAD_RANGE" => Vec::new(),
+            Err(error) if error.code() == code::BAD_RANGE => Vec::new(),
             Err(error) => return Err(error),
         };
         if part.len() as u64 != length {
@@ -262,7 +263,7 @@ impl<E: TransferError> Download<E> {
     fn mismatch(&self) -> E {
         let sha256 = &self.file.sha256;
         refusal(
-            "HASH_MISMATCH",
+            code::HASH_MISMATCH,
             format!(
                 "the content of attachment {sha256} does not match the hash and size in its reference"
             ),

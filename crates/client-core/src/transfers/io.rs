@@ -15,6 +15,7 @@ use super::{
     Answer, Command, Limits, Link, RemoteStatus, Request, Ticket, TransferError, Work, refusal,
 };
 use crate::attachments::{FileId, References, Retry};
+use crate::code;
 
 /// The relay answers a long poll within 20 seconds.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -175,9 +176,11 @@ impl<E: TransferError> Io<E> {
                     unsupported(&format!("{message}, so it refuses request bodies of 1 MiB"))
                 }
                 (None, Retry::Never) => unsupported(&message),
-                (code, retry) => {
-                    E::new(code.as_deref().unwrap_or("TRANSFER_FAILED"), message, retry)
-                }
+                (code, retry) => E::new(
+                    code.as_deref().unwrap_or(code::TRANSFER_FAILED),
+                    message,
+                    retry,
+                ),
             }),
             answer => Ok(answer),
         }
@@ -206,12 +209,12 @@ impl<E: TransferError> Io<E> {
 
 pub(super) fn offline<E: TransferError>() -> E {
     let message = "the attachment cannot be transferred, because no relay is connected";
-    E::new("OFFLINE", message.into(), Retry::WithBackoff)
+    E::new(code::OFFLINE, message.into(), Retry::WithBackoff)
 }
 
 pub(super) fn unsupported<E: TransferError>(problem: &str) -> E {
     refusal(
-        "ATTACHMENTS_UNSUPPORTED",
+        code::ATTACHMENTS_UNSUPPORTED,
         format!("{problem}; upgrade the relay or configure its proxy"),
     )
 }

@@ -22,6 +22,7 @@ use crate::attachments::{
     Retry, Verdict, Written, hides_removed_files, references, sealed_references,
 };
 use crate::client::Core;
+use crate::code;
 use crate::progress::Fault;
 
 /// The result of a transfer.
@@ -343,7 +344,7 @@ impl<E: TransferError> Transfers<E> {
                 let error = failure(
                     &file,
                     "was not copied",
-                    &refusal::<E>("ATTACHMENT_MISSING", cause),
+                    &refusal::<E>(code::ATTACHMENT_MISSING, cause),
                 )
                 .error;
                 self.io.emit(Command::Report(file, error));
@@ -588,10 +589,10 @@ impl<E: TransferError> Transfers<E> {
                     let result = match verdict {
                         Verdict::Saved => Ok(()),
                         Verdict::Discarded => Err(refusal(
-                            "DISCARDED",
+                            code::DISCARDED,
                             "an attachment was discarded before it was saved",
                         )),
-                        Verdict::Closed => Err(refusal("CLOSED", "the document was closed")),
+                        Verdict::Closed => Err(refusal(code::CLOSED, "the document was closed")),
                         Verdict::Refused(error) => Err(error),
                     };
                     self.io.emit(Command::Resolve(number, result));
@@ -616,7 +617,7 @@ impl<E: TransferError> Transfers<E> {
     fn start_upload(&mut self, records: &dyn Records<E>, core: &Core, file: FileId) {
         // A relay that has lost its record of the purge would accept the file.
         let wanted = if is_purged(core, &file.document) {
-            Err(refusal("PURGED", "the document was purged"))
+            Err(refusal(code::PURGED, "the document was purged"))
         } else {
             records.wanted(&file)
         };
@@ -665,13 +666,13 @@ impl<E: TransferError> Transfers<E> {
             Uploaded::Stored(change) => records.change(file, change),
             Uploaded::Missing => records.change(file, Change::EndWant).map(|()| {
                 let cause = "neither this device nor the relay has the file of its reference; attach the file to this document";
-                let error = failure(file, "was not copied", &refusal::<E>("ATTACHMENT_MISSING", cause)).error;
+                let error = failure(file, "was not copied", &refusal::<E>(code::ATTACHMENT_MISSING, cause)).error;
                 self.io.emit(Command::Report(file.clone(), error));
             }),
         });
         let attempt = match result {
             Ok(()) => Attempt::Done,
-            Err(error) if error.code() == "OFFLINE" => Attempt::Interrupted,
+            Err(error) if error.code() == code::OFFLINE => Attempt::Interrupted,
             Err(error)
                 if error.retry() == Retry::Never
                     && records.abandon_if_removed(file).unwrap_or(false) =>

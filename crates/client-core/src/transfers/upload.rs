@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::io::{Io, PART_TIMEOUT_MAX, QUERY_TIMEOUT, answer, unsupported};
 use super::{BODY_BYTES_MAX, Change, Limits, RemoteStatus, Request, TransferError, Work, damaged};
 use crate::attachments::{FileId, FileState, Retry};
+use crate::code;
 
 /// The relay's default limit.
 const DEFAULT_MAX_BYTES: u64 = 1 << 30;
@@ -46,7 +47,7 @@ impl<E: TransferError> Io<E> {
             return Ok(Uploaded::Needless);
         };
         match self.send_parts(file, stored.size).await {
-            Err(error) if error.code() == "HASH_MISMATCH" => {
+            Err(error) if error.code() == code::HASH_MISMATCH => {
                 if !answer!(Flag, self.work(Work::Verify(file.clone())).await?) {
                     return Err(damaged(file));
                 }
@@ -88,7 +89,7 @@ impl<E: TransferError> Io<E> {
             if !status.is_stored && status.offset.min(size) <= offset {
                 let message = "the relay did not keep an uploaded part";
                 return Err(E::new(
-                    "TRANSFER_FAILED",
+                    code::TRANSFER_FAILED,
                     message.into(),
                     Retry::WithBackoff,
                 ));
@@ -125,7 +126,7 @@ impl<E: TransferError> Io<E> {
         };
         match self.request(request, QUERY_TIMEOUT).await {
             // A user who may only read can still learn that no upload is needed.
-            Err(error) if error.code() == "FORBIDDEN" => {
+            Err(error) if error.code() == code::FORBIDDEN => {
                 let status = self.status(file, None).await;
                 status.ok().filter(|it| it.is_stored).ok_or(error)
             }

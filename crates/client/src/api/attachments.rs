@@ -6,6 +6,7 @@ use std::io::{self, Cursor, Read};
 use std::path::Path;
 
 use driftwood_client_core::attachments;
+use driftwood_client_core::code;
 use driftwood_client_core::transfers::{Answer, Task, Wait};
 use driftwood_sync::{DocumentName, Level};
 use tokio::runtime::Handle;
@@ -171,7 +172,7 @@ impl Document {
     fn check_reference(&self, reference: &AttachmentRef) -> Result<()> {
         if reference.key.is_none() && self.is_encrypted() {
             return Err(Error::attachment(
-                "ATTACHMENT_MISSING",
+                code::ATTACHMENT_MISSING,
                 "the document is encrypted, but the reference has no key; attach the file to this document",
             ));
         }
@@ -244,7 +245,7 @@ impl UnchangedFile {
         };
         open().map_err(|error| {
             Error::attachment(
-                "FILE_UNREADABLE",
+                code::FILE_UNREADABLE,
                 format_args!("cannot read {}: {error}", path.display()),
             )
         })

@@ -3,6 +3,7 @@
 mod json;
 mod restore;
 
+use driftwood_client_core::code;
 use driftwood_crdt::{Doc, Kind, Path, PathStep, ReplicaId, Unit, VersionOp};
 use driftwood_sync::{AuthoredRange, Authors, Level};
 use reqwest::Method;
@@ -76,7 +77,7 @@ impl Document {
 
 fn malformed(cause: impl std::fmt::Display) -> Error {
     Error::history(
-        "TRANSFER_FAILED",
+        code::TRANSFER_FAILED,
         format_args!("the relay's response is not valid ({cause}); upgrade this program"),
     )
 }
@@ -91,7 +92,7 @@ fn decode_state(state: &[u8]) -> Result<Doc> {
 fn route_of(id: &str) -> Result<String> {
     if id.is_empty() || !id.bytes().all(|it| it.is_ascii_hexdigit()) {
         return Err(Error::history(
-            "UNKNOWN_VERSION",
+            code::UNKNOWN_VERSION,
             format_args!("`{id}` is not the ID of a version"),
         ));
     }
@@ -200,7 +201,7 @@ impl History {
     fn check_plain(&self) -> Result<()> {
         if self.0.is_encrypted() {
             return Err(Error::history(
-                "HISTORY_UNSUPPORTED",
+                code::HISTORY_UNSUPPORTED,
                 "a relay keeps no history of an encrypted document; use `Document::journal`",
             ));
         }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use driftwood_client_core::code;
 use driftwood_client_core::driver::{SyncWait, Task};
 use driftwood_client_core::{Action, Purpose};
 use driftwood_sync::deletion::Content;
@@ -152,7 +153,7 @@ impl Workspace {
         }
         if !is_reserved(self.prefix()) && self.0.worker.coverage.is_encrypted(&document) {
             return Err(Error::encryption(
-                "KEY_MISSING",
+                code::KEY_MISSING,
                 format_args!(
                     "`{document}` is encrypted, so the workspace `{}` omits it; open a workspace on its vault's scope, or for an existing plain document set `Options::plain_prefix`",
                     self.prefix()

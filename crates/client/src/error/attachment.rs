@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use driftwood_client_core::attachments::Retry;
+use driftwood_client_core::code;
 use driftwood_client_core::transfers::TransferError;
 
 use super::Error;
@@ -40,7 +41,7 @@ impl Error {
 
     pub(crate) fn oversized_attachment(limit: u64) -> Self {
         Self::attachment(
-            "LIMIT_ATTACHMENT_SIZE",
+            code::LIMIT_ATTACHMENT_SIZE,
             format_args!(
                 "the file exceeds the relay's limit of {limit} bytes for an attachment; see --max-attachment-bytes"
             ),
@@ -55,7 +56,7 @@ impl Error {
 impl TransferError for Error {
     fn new(code: &str, message: String, retry: Retry) -> Self {
         match code {
-            "CLOSED" => Self::Closed,
+            code::CLOSED => Self::Closed,
             _ => Self::retriable(code, message, retry),
         }
     }
@@ -65,7 +66,7 @@ impl TransferError for Error {
             Self::Attachment(error) => error.code(),
             Self::Encryption(error) => error.code(),
             Self::Protocol(error) => error.code.as_str(),
-            _ => "STORAGE_FAILED",
+            _ => code::STORAGE_FAILED,
         }
     }
 

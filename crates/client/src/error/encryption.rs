@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use driftwood_client_core::code;
 use driftwood_client_core::vault::VaultError;
 use driftwood_sync::DocumentName;
 
@@ -33,7 +34,7 @@ impl Error {
 
     pub(crate) fn no_vault(name: &str) -> Self {
         Self::encryption(
-            "KEY_MISSING",
+            code::KEY_MISSING,
             format_args!(
                 "`{name}` contains `.e2ee/`, so it is encrypted, and no vault covers it; use an app that has its vault, or for an existing plain document set `Options::plain_prefix` (--plain-prefix in the CLI)"
             ),
@@ -42,7 +43,7 @@ impl Error {
 
     pub(crate) fn stored_as_encrypted(name: &DocumentName) -> Self {
         Self::encryption(
-            "KEY_MISSING",
+            code::KEY_MISSING,
             format_args!(
                 "`{name}` was stored as an encrypted document, so a plain prefix must not cover it; narrow the prefix, or add the document's vault"
             ),
@@ -51,7 +52,7 @@ impl Error {
 
     pub(crate) fn stored_as_plain(name: &DocumentName) -> Self {
         Self::encryption(
-            "DECRYPTION_FAILED",
+            code::DECRYPTION_FAILED,
             format_args!(
                 "`{name}` is not encrypted on this device, so a vault must not cover it; open it with a plain prefix and without the vault"
             ),

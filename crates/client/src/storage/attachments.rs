@@ -30,6 +30,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use driftwood_client_core::attachments::{FileId, FileState, Reference, StoredFile};
+use driftwood_client_core::code;
 use driftwood_store::{make_folder, sync_folder};
 use driftwood_sync::{DocumentName, PurgeId};
 use tempfile::NamedTempFile;
@@ -325,7 +326,7 @@ impl AttachmentStore {
                     "is damaged; delete that file, and it is written again"
                 };
                 let message = format_args!("{} {problem}", path.display());
-                return Err(Error::attachment("STORAGE_FAILED", message));
+                return Err(Error::attachment(code::STORAGE_FAILED, message));
             }
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 write_durably(&path, FORMAT).map_err(Error::io("write", &path))?;
@@ -427,7 +428,7 @@ fn name_in(folder: &Path) -> Result<DocumentName> {
     let name = name.and_then(|it| DocumentName::new(&it).ok());
     name.filter(|it| PurgeId::of(it).to_string() == file_name(folder)).ok_or_else(|| {
             let message = format_args!("{} is damaged; open the document that its folder's attachments belong to, or delete that folder", path.display());
-            Error::attachment("STORE_CORRUPT", message)
+            Error::attachment(code::STORE_CORRUPT, message)
         })
 }
 

@@ -5,6 +5,7 @@ use std::io::Read;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use driftwood_client_core::attachments::{FileId, References};
+use driftwood_client_core::code;
 use driftwood_client_core::transfers::{Answer, PREFETCH_WAIT, Task, Wait};
 use driftwood_client_core::vault::{FileKey, sealed_size};
 use driftwood_net::clock::now;
@@ -128,7 +129,9 @@ impl Transfers {
                 let task = Task::Download(FileId { document, sha256 }, size, wait);
                 match self.run(task, &advance).await {
                     // A missing file does not stop the others.
-                    Err(error) if error.has_attachment_code("ATTACHMENT_MISSING") => Ok(Err(error)),
+                    Err(error) if error.has_attachment_code(code::ATTACHMENT_MISSING) => {
+                        Ok(Err(error))
+                    }
                     result => result.map(|_| advance(size)).map(Ok),
                 }
             }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use driftwood_client_core::code;
 use driftwood_sync::DocumentName;
 use reqwest::{Method, header};
 
@@ -21,10 +22,10 @@ fn offline(route: &Route) -> Error {
         Connection::Local => Error::NoRelay,
         Connection::Refused(error) => Error::Protocol(*error),
         Connection::Offline { reason, .. } => Error::history(
-            "OFFLINE",
+            code::OFFLINE,
             format_args!("the history needs a connection to the relay: {reason}"),
         ),
-        _ => Error::history("OFFLINE", "the connection to the relay was interrupted"),
+        _ => Error::history(code::OFFLINE, "the connection to the relay was interrupted"),
     }
 }
 
@@ -79,7 +80,7 @@ impl Transfers {
         let (status, _, body) = exchanged.map_err(|error| {
             let cause = std::iter::successors(Some(&*error as &dyn std::error::Error), |it| it.source()).last();
             let (url, cause) = (&relay.url, cause.map_or_default(ToString::to_string));
-            Error::history("TRANSFER_FAILED", format_args!("a request to /api/history of {url} failed ({cause}); check that proxies and firewalls allow it"))
+            Error::history(code::TRANSFER_FAILED, format_args!("a request to /api/history of {url} failed ({cause}); check that proxies and firewalls allow it"))
         })?;
         if status.is_success() {
             return Ok(body);
@@ -89,11 +90,11 @@ impl Transfers {
         Err(match code {
             Some(code) => Error::history(&code, error.unwrap_or_default()),
             None if status >= 500 => Error::history(
-                "UNAVAILABLE",
+                code::UNAVAILABLE,
                 format_args!("{url} answered with status {status}; retry later"),
             ),
             None => Error::history(
-                "HISTORY_UNSUPPORTED",
+                code::HISTORY_UNSUPPORTED,
                 format_args!(
                     "{url} answered /api/history with status {status}; upgrade the relay or configure its proxy"
                 ),

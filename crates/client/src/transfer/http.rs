@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use driftwood_client_core::attachments::{FileId, Retry};
+use driftwood_client_core::code;
 use driftwood_client_core::transfers::{self, Answer, BODY_BYTES_MAX, RemoteStatus, Request};
 use driftwood_net::dialer::Address;
 use driftwood_net::http;
@@ -227,7 +228,7 @@ fn failed(relay: &Relay, error: &(dyn std::error::Error + 'static)) -> Error {
     let message = format_args!(
         "a request to {base} failed ({cause}); check that proxies and firewalls allow this URL"
     );
-    Error::retriable("TRANSFER_FAILED", message, Retry::WithBackoff)
+    Error::retriable(code::TRANSFER_FAILED, message, Retry::WithBackoff)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use driftwood_client_core::code;
 use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::storage::record::Format;
 use driftwood_sync::encryption::Cipher;
@@ -32,11 +33,11 @@ fn key(client: &Client, name: &str) -> JsValue {
 fn mismatch(found: Format) -> Failure {
     match found {
         Format::Encrypted => Failure::new(
-            "KEY_MISSING",
+            code::KEY_MISSING,
             "this document is encrypted on this device; open it with { vault }",
         ),
         Format::Plain => Failure::new(
-            "DECRYPTION_FAILED",
+            code::DECRYPTION_FAILED,
             "this document is not encrypted on this device; open it with { plain: true }",
         ),
     }

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use driftwood_client_core::code;
 use driftwood_client_core::driver::State;
 use driftwood_client_core::storage::record::Format;
 use driftwood_client_core::storage::removal::Removal;
@@ -21,7 +22,7 @@ async fn download(document: &Document) -> Result<Vec<u8>, Failure> {
     let (client, mut state) = (&document.client, None);
     if client.connectivity().0 == State::Local {
         return Err(Failure::new(
-            "NO_RELAY",
+            code::NO_RELAY,
             "this document was opened without a relay",
         ));
     }
@@ -40,7 +41,7 @@ async fn download(document: &Document) -> Result<Vec<u8>, Failure> {
         state = result?;
     }
     let message = "discardUnsent() needs a relay connection; nothing was discarded";
-    state.ok_or_else(|| Failure::new("OFFLINE", message))
+    state.ok_or_else(|| Failure::new(code::OFFLINE, message))
 }
 
 /// Replaces a document with the relay's state, here and in all other tabs.
@@ -56,7 +57,7 @@ async fn replace(document: &Document) -> Result<(), Failure> {
     document.attach_storage().await?;
     if !document.is_open() {
         return Err(Failure::new(
-            "CLOSED",
+            code::CLOSED,
             "the document was closed; nothing was discarded",
         ));
     }

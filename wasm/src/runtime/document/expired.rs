@@ -1,5 +1,6 @@
 //! Keeps the snapshots from which [expired](driftwood_sync::expiry) documents can be recovered.
 
+use driftwood_client_core::code;
 use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::storage::copy::StoredCopy;
 use driftwood_client_core::storage::layout::EXPIRED;
@@ -78,7 +79,7 @@ impl Document {
         };
         let copy = Doc::load(self.replica(), snapshot).map_err(|_| {
             let message = format!("the copy of \"{name}\" from before its expiry is damaged");
-            Failure::new("STORE_CORRUPT", message)
+            Failure::new(code::STORE_CORRUPT, message)
         })?;
         // The document may have been emptied during the read.
         let doc = self.doc.borrow();

@@ -4,6 +4,7 @@
 //! and on close. Changes that it lacks are still among the document's records, so they are added when the journal is opened.
 //! A tab that has not opened the journal adds them before it compacts those records.
 
+use driftwood_client_core::code;
 use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::journal::{self, RevertError};
 use driftwood_client_core::storage::backend::Range;
@@ -175,14 +176,14 @@ impl Document {
 
 fn too_new() -> Failure {
     Failure::new(
-        "FORMAT_TOO_NEW",
+        code::FORMAT_TOO_NEW,
         "a later version of driftwood-sync has stored this journal",
     )
 }
 
 fn damaged() -> Failure {
     Failure::new(
-        "STORE_CORRUPT",
+        code::STORE_CORRUPT,
         "the stored journal is damaged; a new journal was started",
     )
 }
@@ -192,10 +193,10 @@ impl From<RevertError> for Failure {
         match error {
             RevertError::Edit(error) => error.into(),
             RevertError::Load(error) => Self::new(
-                "INTERNAL",
+                code::INTERNAL,
                 format!("nothing was reverted, because the document could not be copied: {error}"),
             ),
-            RevertError::Merge(error) => Self::new("INTERNAL", error.to_string()),
+            RevertError::Merge(error) => Self::new(code::INTERNAL, error.to_string()),
         }
     }
 }
@@ -204,10 +205,10 @@ impl From<JournalError> for Failure {
     fn from(error: JournalError) -> Self {
         match error {
             JournalError::NotRecorded { .. } => Self::new(
-                "NOT_RECORDED",
+                code::NOT_RECORDED,
                 "the journal has no such version; pass a version name or a result of doc.version()",
             ),
-            JournalError::LongLabel { .. } => Self::new("LIMIT_KEY", error.to_string()),
+            JournalError::LongLabel { .. } => Self::new(code::LIMIT_KEY, error.to_string()),
             JournalError::FormatTooNew { .. } => too_new(),
             _ => damaged(),
         }

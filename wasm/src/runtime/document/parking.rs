@@ -4,6 +4,7 @@
 
 use std::rc::Rc;
 
+use driftwood_client_core::code;
 use driftwood_crdt::{Delta, Doc, VersionVector};
 
 use super::Document;
@@ -29,7 +30,7 @@ impl Document {
     /// Undoes [`Self::park`].
     pub(crate) fn unpark(&self, saved: &[u8]) -> Result<(), Failure> {
         let doc = Doc::load_with(self.replica(), saved, true, self.is_encrypted());
-        let doc = doc.map_err(|error| Failure::new("INTERNAL", error.to_string()))?;
+        let doc = doc.map_err(|error| Failure::new(code::INTERNAL, error.to_string()))?;
         self.doc.replace(doc);
         Ok(())
     }

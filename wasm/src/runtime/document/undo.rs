@@ -1,5 +1,6 @@
 //! Undo and redo on an open document.
 
+use driftwood_client_core::code;
 use driftwood_crdt::{Doc, UndoManager, Undone};
 use js_sys::Array;
 
@@ -18,7 +19,7 @@ impl Document {
         managers
             .get(number)
             .map(act)
-            .ok_or_else(|| Failure::new("CLOSED", "the undo manager was closed"))
+            .ok_or_else(|| Failure::new(code::CLOSED, "the undo manager was closed"))
     }
 
     /// Removes erased content from the undo managers and the stash. For a stored document, [`Self::note_erasure`] does the latter.

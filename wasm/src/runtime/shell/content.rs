@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use driftwood_client_core::MergeRefusal;
 use driftwood_client_core::attachments::Written;
+use driftwood_client_core::code;
 use driftwood_client_core::driver::io::{Content, Event as DriverEvent, MakeChange, Stage, Write};
 use driftwood_client_core::storage::loading::{Backups, Loaded, Records, corrupt};
 use driftwood_client_core::storage::record;
@@ -62,7 +63,7 @@ impl Content<Client> for Document {
         let own = adds_versions.then(|| self.journal.borrow().clone());
         if !self.merge_loaded(decoded.loaded) {
             let message = "the stored copy cannot be merged with the copy in memory";
-            return Err(Failure::new("STORE_CORRUPT", message));
+            return Err(Failure::new(code::STORE_CORRUPT, message));
         }
         if !self.persistent.get() {
             self.stored.borrow_mut().damaged = damaged;
@@ -233,7 +234,7 @@ impl Content<Client> for Document {
                 } else {
                     "storage works again, and all pending changes are stored"
                 };
-                Event::Storage(Failure::new("STORAGE_RECOVERED", message))
+                Event::Storage(Failure::new(code::STORAGE_RECOVERED, message))
             }
             DriverEvent::Error(failure) => Event::Error(failure),
             DriverEvent::Evicted(failure) => Event::Evicted(failure),

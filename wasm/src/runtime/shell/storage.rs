@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use driftwood_client_core::ComparisonState;
 use driftwood_client_core::account::Destination;
+use driftwood_client_core::code;
 use driftwood_client_core::driver::StorageEvent;
 use driftwood_client_core::driver::io::{
     self, Content as _, Evictable, Evicted, Found, FoundListing, OutboxRow, Record, Storage,
@@ -89,7 +90,7 @@ impl Client {
 
     /// The store, for an operation that needs one.
     pub(crate) fn connected_store(&self) -> Result<Rc<Store>, Failure> {
-        let unavailable = || Failure::new("STORAGE_UNAVAILABLE", "storage is not connected");
+        let unavailable = || Failure::new(code::STORAGE_UNAVAILABLE, "storage is not connected");
         self.store().ok_or_else(unavailable)
     }
 
@@ -125,7 +126,7 @@ impl Storage for Client {
         let database = opening::connect_client(&self.database(), extra).await?;
         database.migrate().await.map_err(|error| match error.code {
             // That code would tell the app that a write is retried, but its documents are only in memory.
-            "STORAGE_FAILED" => Failure::new("STORAGE_UNAVAILABLE", error.message),
+            code::STORAGE_FAILED => Failure::new(code::STORAGE_UNAVAILABLE, error.message),
             _ => error.into(),
         })?;
         let setup = self.setup.borrow().clone();
@@ -154,7 +155,7 @@ impl Storage for Client {
     fn is_permanent(failure: &Failure) -> bool {
         matches!(
             failure.code,
-            "FORMAT_TOO_NEW" | "KEY_MISSING" | "DECRYPTION_FAILED"
+            code::FORMAT_TOO_NEW | code::KEY_MISSING | code::DECRYPTION_FAILED
         )
     }
 
@@ -451,6 +452,6 @@ impl Storage for Client {
     }
 
     fn retire_without_storage(&self, replica: ReplicaId, failure: &Failure) -> bool {
-        failure.code != "STORAGE_FULL" && retired_ids::retire(&self.setup.borrow(), replica)
+        failure.code != code::STORAGE_FULL && retired_ids::retire(&self.setup.borrow(), replica)
     }
 }

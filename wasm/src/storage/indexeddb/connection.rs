@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use driftwood_client_core::code;
 use driftwood_client_core::storage::backend::{FENCED, Loss};
 use js_sys::{Array, Object, Promise, Reflect};
 use wasm_bindgen::prelude::*;
@@ -141,7 +142,7 @@ impl Transaction {
         let event = while_busy(TRANSACTION_MS + extra_ms, &self.done, committed).await;
         let Ok(event) = event else {
             let message = "an IndexedDB transaction timed out; a frozen tab may be blocking it";
-            return Err(Failure::new("STORAGE_FAILED", message));
+            return Err(Failure::new(code::STORAGE_FAILED, message));
         };
         let was_interrupted = page_cache::was_interrupted(&self.raw).await;
         if was_interrupted || self.fence.as_ref().is_some_and(Fence::was_hit) {
@@ -153,7 +154,7 @@ impl Transaction {
                 self.connection.lose();
             }
             return Err(self.raw.error().map_or_else(
-                || Failure::new("STORAGE_FAILED", "the transaction was aborted"),
+                || Failure::new(code::STORAGE_FAILED, "the transaction was aborted"),
                 |error| failure(&error),
             ));
         }

@@ -12,6 +12,7 @@ use crate::platform::error::{Failure, describe};
 use crate::platform::host;
 use crate::storage::indexeddb::timeout::within;
 use crate::storage::indexeddb::{COMMITS, ROWS};
+use driftwood_client_core::code;
 
 /// The version of the database. `ts/preview/database.ts` has it too.
 const VERSION: u32 = 2;
@@ -73,7 +74,7 @@ pub(super) async fn open(name: &str, extra_ms: f64) -> Result<IdbDatabase, Failu
         let request = factory
             .unchecked_ref::<IdbFactory>()
             .open_with_u32(name, VERSION)
-            .map_err(|error| Failure::thrown("STORAGE_UNAVAILABLE", &error))?;
+            .map_err(|error| Failure::thrown(code::STORAGE_UNAVAILABLE, &error))?;
         match opened(&request, OPEN_MS + extra_ms).await {
             Err(failure) if may_retry && failure.message.contains(SERVER_LOST) => {
                 may_retry = false;
@@ -146,9 +147,9 @@ async fn opened(request: &IdbOpenDbRequest, ms: f64) -> Result<IdbDatabase, Fail
 
 pub(super) fn outdated() -> Failure {
     let message = "a later version of driftwood-sync has upgraded the database, so this tab cannot read or store documents; reload the page";
-    Failure::new("FORMAT_TOO_NEW", message)
+    Failure::new(code::FORMAT_TOO_NEW, message)
 }
 
 fn unavailable(message: &str) -> Failure {
-    Failure::new("STORAGE_UNAVAILABLE", message)
+    Failure::new(code::STORAGE_UNAVAILABLE, message)
 }

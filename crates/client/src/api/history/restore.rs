@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use driftwood_client_core::code;
 use driftwood_client_core::restore::Restore;
 use driftwood_crdt::{Path, VersionVector};
 use driftwood_net::{clock, random};
@@ -105,10 +106,10 @@ impl History {
         let query = vec![("checksum", checksum(state).to_string())];
         let stored = self.request(route, query, restore.delta().encode());
         match stored.await {
-            Err(Error::History(error)) if error.code() == "RESTORE_OVERTAKEN" => Ok(false),
+            Err(Error::History(error)) if error.code() == code::RESTORE_OVERTAKEN => Ok(false),
             // An older relay in front of the keeper, or a proxy, does not take the request. The edit then syncs like any other.
             Err(Error::History(error))
-                if ["BAD_REQUEST", "HISTORY_UNSUPPORTED"].contains(&error.code()) =>
+                if [code::BAD_REQUEST, code::HISTORY_UNSUPPORTED].contains(&error.code()) =>
             {
                 Ok(true)
             }
@@ -129,7 +130,7 @@ impl History {
             if Instant::now() >= deadline {
                 let problem =
                     "the history has changes that have not reached this device; retry later";
-                return Err(Error::history("UNAVAILABLE", problem));
+                return Err(Error::history(code::UNAVAILABLE, problem));
             }
             // The caller's executor may have no timer.
             let pause = self.0.transfer(|transfers, _| async move {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use driftwood_client_core::code;
 use driftwood_sync::encryption::KeyId;
 use driftwood_sync::{DocumentName, DocumentState, ErrorCode};
 use futures_util::{StreamExt as _, stream};
@@ -43,7 +44,7 @@ impl Workspace {
     ) -> Result<Vec<String>, E> {
         if vault.scope() != &*self.0.prefix {
             let message = "a rotation needs a workspace whose prefix is the vault's scope";
-            return Err(Error::encryption("INVALID_ARGUMENT", message).into());
+            return Err(Error::encryption(code::INVALID_ARGUMENT, message).into());
         }
         let own = vault.clone();
         (self.0.worker.call(move |engine| engine.add_vault(&own))).await?;
@@ -61,7 +62,7 @@ impl Workspace {
             }
         }
         let message = "the keys were replaced during the rotation; keep them all, and reseal";
-        Err(Error::encryption("KEY_MISSING", message).into())
+        Err(Error::encryption(code::KEY_MISSING, message).into())
     }
 
     async fn writing_key(&self) -> Result<Option<KeyId>> {
@@ -124,7 +125,7 @@ impl Workspace {
     async fn reseal_all(&self, mut on_progress: impl FnMut(usize, usize)) -> Result<()> {
         if !self.0.worker.coverage.is_in_scope(&self.0.prefix) {
             return Err(Error::encryption(
-                "INVALID_ARGUMENT",
+                code::INVALID_ARGUMENT,
                 "a plain workspace cannot be resealed; use a prefix within a vault's scope",
             ));
         }

@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind, Read, Seek as _, SeekFrom, Write as _};
 use std::path::PathBuf;
 
 use driftwood_client_core::attachments::{FileId, FileState, Reference};
+use driftwood_client_core::code;
 use driftwood_store::make_folder;
 use driftwood_sync::DocumentName;
 use ring::digest::{Context, SHA256};
@@ -183,7 +184,7 @@ fn hash(mut source: impl Read, mut consume: impl FnMut(&[u8]) -> Result<()>) -> 
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => {
                 return Err(Error::attachment(
-                    "FILE_UNREADABLE",
+                    code::FILE_UNREADABLE,
                     format_args!("the file could not be read: {error}"),
                 ));
             }

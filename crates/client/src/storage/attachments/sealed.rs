@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read as _, Seek as _};
 
 use driftwood_client_core::attachments::{FileId, Retry};
+use driftwood_client_core::code;
 use driftwood_client_core::vault::{FILE_FORMAT, FileKey, VaultError};
 
 use super::AttachmentStore;
@@ -28,7 +29,7 @@ impl AttachmentStore {
         let Some((content, stored)) = self.open(file)? else {
             // Even the hash of an unchecked file must not be sent. The next attempt finds nothing to upload.
             return Err(Error::retriable(
-                "DISCARDED",
+                code::DISCARDED,
                 "the file was discarded",
                 Retry::WithBackoff,
             ));
@@ -40,7 +41,7 @@ impl AttachmentStore {
             return Ok(());
         }
         Err(Error::attachment(
-            "ATTACHMENT_MISSING",
+            code::ATTACHMENT_MISSING,
             "the document is encrypted, but the file is not; discard the file and attach it again",
         ))
     }
