@@ -132,6 +132,20 @@ test.each(Array.from({ length: 12 }, (_, index) => index + 1))(
   },
 );
 
+test("a document that is opening gets the workspace's new token", async () => {
+  const prefix = "issues/opening/";
+  const [denied, granted] = [await issue(prefix), await issue(prefix)];
+  const all = await started(prefix, device("ben", { ...stored(), keep: "opened" }));
+  all.on("error", () => undefined);
+  const openings = [all.open(denied.name), all.open(granted.name)];
+  all.setToken(tokenOf("ben", "write", { docs: [{ name: granted.name, right: "read" }] }));
+  const [refusal, first, second] = await Promise.allSettled([...openings, all.open(granted.name)]);
+  expect(refusal).toMatchObject({ reason: { code: "FORBIDDEN" } });
+  expect(first.value).toBe(second.value);
+  expect(first.value.status.access).toBe("read");
+  for (const { value } of [first, second]) await value.close();
+});
+
 test("a denied prefix leaves only the refused work and its file, and both upload after a retry", async () => {
   const prefix = "issues/denied/";
   const [edited, other] = [await issue(prefix), await issue(prefix)];

@@ -27,6 +27,8 @@ interface Holding {
   identity: string | undefined;
   /** The token function, if the document was opened before that function had returned a token. */
   readonly unanswered: object | undefined;
+  /** See {@link Opener.token}. */
+  readonly token?: Opener["token"];
   isOpen?: true;
   document: Promise<DocumentFace>;
   holders: number;
@@ -46,6 +48,8 @@ interface Removal {
 interface Opener extends Pick<Setup, "provider" | "scope"> {
   /** Throws if a `wipe` or another user has ended the workspace. */
   readonly checkAccount: () => void;
+  /** The token of the workspace's connection, which `setToken` can replace until the module begins to open the document. */
+  readonly token?: (() => string | undefined) | undefined;
 }
 
 /** The keys of {@link OpenOptions} and {@link SchemaOptions}. */
@@ -117,7 +121,12 @@ async function openChecked(locate: Locate, name: string, options: OpenOptions & 
   const database = databaseOf({ namespace, ...storage });
   const held = () => {
     const routed = holdings.get(name)?.filter((other) => other.route === route);
-    return routed?.find((other) => other.identity === identity) ?? routed?.find((other) => mayMatch(other.identity, identity));
+    const isSibling = (other: Holding): boolean => !other.isOpen && other.token !== undefined && other.token === workspace?.token;
+    return routed?.find((other) => other.identity === identity || isSibling(other)) ?? routed?.find((other) => mayMatch(other.identity, identity));
+  };
+  const latestLogin = (): Login | undefined => {
+    const latest = workspace?.token?.();
+    return latest === undefined || latest === token ? login : fixedLogin(latest).login;
   };
   const removal = () => [...removals].find((other) => other.database === database && isRemovedWith(other.name, name) && !(workspace && other.awaitsCalls));
   // It is being closed or deleted: what is stored last must be there before it is read again.
@@ -125,8 +134,8 @@ async function openChecked(locate: Locate, name: string, options: OpenOptions & 
   checkAccount();
   const shared = held();
   const holding: Holding = shared ?? {
-    name, database, route, identity, holders: 0, unanswered: login === undefined ? provider : undefined,
-    document: load(locate, options.wasm).then(() => (watch?.check(), begin(holding, { namespace, relays, login, provider, lateLogin, scope, configure, ...flags, ...storage }))),
+    name, database, route, identity, holders: 0, unanswered: login === undefined ? provider : undefined, token: workspace?.token,
+    document: load(locate, options.wasm).then(() => (watch?.check(), begin(holding, { namespace, relays, login: latestLogin(), provider, lateLogin, scope, configure, ...flags, ...storage }))),
   };
   if (shared === undefined) {
     holdings.set(name, [...(holdings.get(name) ?? []), holding]);

@@ -149,9 +149,10 @@ async function startWorkspace<S, T>(
     },
     guard: (document) => schema?.attach(document),
   };
+  // The current token, or else the token function, selects the workspace's own connection.
+  const currentToken = (): string | undefined => publisher.raw.token();
   const { workspace, reserve } = facade<S, T>(prefix, publisher, draftHost, (name, extra) => {
-    // The current token, or else the token function, selects the workspace's own connection.
-    const current = publisher.raw.token();
+    const current = currentToken();
     // Another call may have declared the name plain on this connection, and the workspace then lists it.
     const plain =
       connection.vault === undefined && (connection.plain === true || !publisher.raw.client().isEncrypted(name));
@@ -159,7 +160,7 @@ async function startWorkspace<S, T>(
       locate,
       name,
       { ...connection, ...extra, plain, ...(current !== undefined && { token: current }) },
-      { provider: login.provider, scope, checkAccount: () => publisher.checkAccount() },
+      { provider: login.provider, scope, checkAccount: () => publisher.checkAccount(), token: currentToken },
     );
   });
   internals.set(workspace, {
