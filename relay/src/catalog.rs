@@ -164,7 +164,8 @@ impl Catalog {
                 (it.digest, it.selection) == wanted && !(has_failed && failed == Failed::Retry)
             });
             let must_write = current.is_none() || lookup.is_behind;
-            let row = current.map_or_else(|| self.derive(&stored, &selection), Ok)?;
+            let row =
+                current.map_or_else(|| self.derive(&stored, &selection, fields::BYTES_MAX), Ok)?;
             writes.extend(must_write.then(|| (row.clone(), lookup.ticket)));
             rows.push(row);
         }
@@ -176,7 +177,7 @@ impl Catalog {
     }
 
     /// Makes a document's row. Only one with fields needs a build.
-    fn derive(&self, stored: &Stored, selection: &Selection<'_>) -> Result<Row> {
+    fn derive(&self, stored: &Stored, selection: &Selection<'_>, bytes_max: usize) -> Result<Row> {
         let (name, builds) = (&stored.name, &self.builds);
         let row = |version: &VersionVector, fields| Row {
             name: name.clone(),
@@ -194,7 +195,7 @@ impl Catalog {
             return Ok(row(&stored.version, None));
         }
         let built = builds.inspect(&*self.store, name, |doc| {
-            let (fields, omitted) = fields::of(doc, selection);
+            let (fields, omitted) = fields::of(doc, selection, bytes_max);
             self.omissions.report(name, &omitted);
             // A purge may have emptied the document meanwhile.
             (!doc.version().is_empty()).then(|| row(doc.version(), Some(fields.into())))

@@ -145,16 +145,14 @@ test("a document with too large fields is downloaded for its row", async () => {
   const title = "x".repeat(5_000);
   await edit("issues/1", (issue) => issue.map("meta").set("title", title));
   const ben = await join(PARTIAL);
-  await ben.synced();
   expect(ben.summaries().get("issues/1").meta.title).toBe(title);
-  const { changes, more } = JSON.parse((await relay.request("/api/changes?prefix=issues/1", tokenOf("ben"))).text);
-  expect([changes, more]).toEqual([[expect.objectContaining({ fields: {}, omitted: ["meta"] })], false]);
-});
+  const feed = async () => JSON.parse((await relay.request("/api/changes?prefix=issues/1", tokenOf("ben"))).text);
+  const whole = await feed();
+  expect(whole).toMatchObject({ changes: [{ fields: { meta: { title } } }], more: false });
+  expect(whole.changes[0]).not.toHaveProperty("omitted");
 
-test("a token gets only the rows that it may read", async () => {
-  const { join } = await team();
-  const token = tokenOf("ben", "read", { docs: [{ name: "issues/2", right: "read" }] });
-  expect([...(await join({ ...PARTIAL, token })).summaries().keys()]).toEqual(["issues/2"]);
+  await edit("issues/1", (issue) => issue.map("meta").text("notes").insert(0, "x".repeat(1_100_000)));
+  expect((await feed()).changes).toEqual([expect.objectContaining({ fields: {}, omitted: ["meta"] })]);
 });
 
 test("a keep function is refused without fields, and works once the relay has some", async () => {

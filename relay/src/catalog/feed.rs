@@ -4,10 +4,11 @@ use driftwood_store::catalog::{Row, State};
 use driftwood_sync::DocumentName;
 
 use super::cursor::Cursor;
+use super::fields::split_omitted;
 use super::{Catalog, PAGE_ROWS, Result};
 use crate::rules::Rules;
 
-/// A page ends once its names and fields have this many bytes.
+/// A page ends once its names and fields have this many bytes. It is also the limit for one row's fields.
 pub(crate) const PAGE_BYTES: usize = 1 << 20;
 
 pub(crate) struct Changes {
@@ -67,15 +68,16 @@ impl Catalog {
         }))
     }
 
-    /// Builds the fields of a row that was made under other rules, or was stored without them.
+    /// Builds the fields of a row that was made under other rules, or was stored without some of them.
     fn with_current_fields(&self, rules: &Rules, row: Row) -> Result<Row> {
         let selection = self.selection(rules, &row.name);
-        if row.state == State::Purged || row.selection == selection.checksum() {
+        let is_whole = row.fields.as_deref().and_then(split_omitted).is_none();
+        if row.state == State::Purged || row.selection == selection.checksum() && is_whole {
             return Ok(row);
         }
         let stored = self.store.document(&row.name)?;
         match stored.filter(|it| !it.version.is_empty()) {
-            Some(stored) => self.derive(&stored, &selection),
+            Some(stored) => self.derive(&stored, &selection, PAGE_BYTES),
             None => Ok(Row {
                 fields: None,
                 ..row

@@ -5,16 +5,17 @@ use std::time::Duration;
 
 use driftwood_crdt::Doc;
 use driftwood_net::clock::monotonic;
-use driftwood_sync::DocumentName;
+use driftwood_sync::{DocumentName, Rows};
 use serde_json::Value as Json;
 
 use crate::rules::Selection;
 use crate::util::json::{self, Shape, TextFormat, TreeFormat, ValueFormat};
 
-const BYTES_MAX: usize = 4 << 10;
+/// The limit for the fields of a stored row.
+pub(super) const BYTES_MAX: usize = 4 << 10;
 
 /// Incomplete fields are wrapped in `{"$omitted":[root, …],"$rest":fields}`. No JSON string can contain the second separator.
-const OMITTED: &str = "{\"$omitted\":";
+const OMITTED: &str = Rows::OMITTED;
 const REST: &str = ",\"$rest\":";
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -26,11 +27,15 @@ const SHAPE: Shape = Shape {
 };
 
 /// Returns the fields, and the roots that were left out to stay within the limit. The largest go first.
-pub(super) fn of<'a>(doc: &Doc, selection: &Selection<'a>) -> (String, Vec<&'a str>) {
+pub(super) fn of<'a>(
+    doc: &Doc,
+    selection: &Selection<'a>,
+    bytes_max: usize,
+) -> (String, Vec<&'a str>) {
     let (mut members, mut omitted) = (Vec::new(), Vec::new());
     for &root in &selection.0 {
         if let Some(item) = doc.root().item(root) {
-            match json::item_within(item, SHAPE, BYTES_MAX) {
+            match json::item_within(item, SHAPE, bytes_max) {
                 Some(value) => members.push((root, format!("{}:{value}", Json::from(root)))),
                 None => omitted.push(root),
             }
@@ -43,7 +48,7 @@ pub(super) fn of<'a>(doc: &Doc, selection: &Selection<'a>) -> (String, Vec<&'a s
             fields = format!("{{\"$map\":{fields}}}");
         }
         match (0..members.len()).max_by_key(|&it| members[it].1.len()) {
-            Some(largest) if fields.len() > BYTES_MAX => omitted.push(members.remove(largest).0),
+            Some(largest) if fields.len() > bytes_max => omitted.push(members.remove(largest).0),
             _ if omitted.is_empty() => return (fields, omitted),
             _ => {
                 let names = Json::from(&*omitted);

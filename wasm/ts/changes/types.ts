@@ -30,7 +30,7 @@ export interface FeedChange<F = DocSnapshot> {
   readonly version: string | undefined;
   /** The roots that the rules file lists in `summary`. It is `undefined` without such a list, and for a purged, encrypted or oversized document. */
   readonly fields: Partial<F> | undefined;
-  /** The roots that `fields` lacks because they exceed 4 KiB. */
+  /** The roots that `fields` lacks because they exceed 1 MiB. */
   readonly omitted?: readonly string[];
   /** Store it after handling this change, and resume with it as `after`. That skips nothing, but may repeat changes. It can be empty. */
   readonly cursor: string;

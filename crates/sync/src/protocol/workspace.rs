@@ -187,6 +187,9 @@ impl Rows {
     /// The selection of a relay that has no fields under a prefix.
     pub const NO_SELECTION: &str = "[]";
 
+    /// The start of fields that lack some roots because of their size.
+    pub const OMITTED: &str = "{\"$omitted\":";
+
     /// The hash by which a client states its selection.
     pub(crate) fn hash(selection: &str) -> u64 {
         siphash([0, 0], 0, selection.as_bytes())

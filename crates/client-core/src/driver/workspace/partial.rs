@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
-use driftwood_sync::{DocumentName, Time};
+use driftwood_sync::{DocumentName, Time, WorkspaceEntry};
 
 use super::Workspace;
 use crate::driver::io::{Index as _, Shell};
@@ -60,13 +60,27 @@ impl<S: Shell> Workspace<S> {
         let is_filled = &self.rows.is_filled;
         if !is_filled.get() && self.is_running() {
             let is_complete = self.listing_status().listed && !self.downloads_all();
-            if is_complete && !self.has_unchosen_rows() && !self.has_untaken_rows() {
+            let is_chosen = || !(self.has_unchosen_rows() || self.has_untaken_rows());
+            if is_complete && is_chosen() && !self.downloads_rows() {
                 is_filled.set(true);
                 self.listing.outdate();
                 self.plan_caches();
             }
         }
         is_filled.get() && !self.lacks_fields() || !self.client.options.settings.has_relay
+    }
+
+    /// Returns whether a document is downloading whose row needs its copy, because its fields are too large for the listing.
+    fn downloads_rows(&self) -> bool {
+        let lacks_row = |name| {
+            let node = self.client.node();
+            let entry = node.workspace_entry(&self.prefix, name);
+            (entry
+                .filter(|it| !it.is_stored())
+                .and_then(WorkspaceEntry::fields))
+            .is_some_and(|it| it.starts_with(driftwood_sync::Rows::OMITTED))
+        };
+        self.rows.kept.borrow().iter().any(lacks_row) && self.pending_downloads() > 0
     }
 
     fn has_untaken_rows(&self) -> bool {
@@ -87,7 +101,7 @@ impl<S: Shell> Workspace<S> {
         let node = self.client.node();
         self.mark_rows(
             node.workspace_entries(&self.prefix)
-                .map(driftwood_sync::WorkspaceEntry::name),
+                .map(WorkspaceEntry::name),
         );
     }
 
