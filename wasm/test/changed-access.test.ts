@@ -139,11 +139,12 @@ test("a document that is opening gets the workspace's new token", async () => {
   all.on("error", () => undefined);
   const openings = [all.open(denied.name), all.open(granted.name)];
   all.setToken(tokenOf("ben", "write", { docs: [{ name: granted.name, right: "read" }] }));
-  const [refusal, first, second] = await Promise.allSettled([...openings, all.open(granted.name)]);
-  expect(refusal).toMatchObject({ reason: { code: "FORBIDDEN" } });
-  expect(first.value).toBe(second.value);
-  expect(first.value.status.access).toBe("read");
-  for (const { value } of [first, second]) await value.close();
+  const [empty, first, second] = await Promise.all([...openings, all.open(granted.name)]);
+  for (const doc of [empty, first, second]) onTestFinished(() => doc.close());
+  await expect(empty.synced()).rejects.toMatchObject({ code: "FORBIDDEN" });
+  expect(empty.toJSON()).toEqual({});
+  expect(first).toBe(second);
+  expect(first.status.access).toBe("read");
 });
 
 test("a denied prefix leaves only the refused work and its file, and both upload after a retry", async () => {

@@ -151,6 +151,9 @@ export class Publisher implements WorkspaceSink {
     const listing = waitsForListing && this.#isRunning ? this.raw.downloadListing() : undefined;
     if (listing !== undefined) await untilPoisoned(listing);
     if (this.#rows !== undefined) await untilPoisoned(this.raw.updateRows());
+    // A row whose fields are too large for the listing needs its document.
+    if (this.#rows !== undefined && listing !== undefined && this.#isRunning && this.raw.status().listed)
+      await untilPoisoned(this.raw.downloadDocuments());
     if ((access ?? listing ?? this.#rows) !== undefined) {
       this.checkOpen();
       // A mistake in the relay's rules must not lock a user out of the documents on this device.
@@ -170,7 +173,12 @@ export class Publisher implements WorkspaceSink {
     const { state, loaded, documents, stored } = this.status;
     const hasSummary = this.#rows === undefined ? stored > 0 || (loaded && documents === 0) : loaded;
     if (!this.#isRunning || state === "local" || hasSummary) return undefined;
-    return untilPoisoned(this.raw.downloadDocuments().then(() => this.raw.updateRows())).then(() => this.publish());
+    const download = async (): Promise<void> => {
+      await this.raw.downloadDocuments();
+      await this.raw.updateRows();
+      if (this.#rows !== undefined && this.#isRunning && this.raw.status().listed) await this.raw.downloadDocuments();
+    };
+    return untilPoisoned(download()).then(() => this.publish());
   }
 
   checkOpen(): void {

@@ -178,11 +178,12 @@ impl<S: Shell> Workspace<S> {
         self.client.while_relay_answers(step).await;
     }
 
-    /// Waits for the downloads of the listed documents, for as long as a relay answers.
+    /// Waits for the downloads that the summaries need, for as long as a relay answers.
     pub async fn download_documents(&self) {
         let step = || {
             let status = self.listing_status();
-            let is_complete = status.listed && (self.has_rows() || self.pending_downloads() == 0);
+            let needs_copies = !self.has_rows() || self.downloads_rows();
+            let is_complete = status.listed && !(needs_copies && self.pending_downloads() > 0);
             if is_complete || status.error.is_some() || self.has_ended() {
                 return Step::Done;
             }

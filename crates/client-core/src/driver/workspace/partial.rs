@@ -71,7 +71,7 @@ impl<S: Shell> Workspace<S> {
     }
 
     /// Returns whether a document is downloading whose row needs its copy, because its fields are too large for the listing.
-    fn downloads_rows(&self) -> bool {
+    pub(in crate::driver) fn downloads_rows(&self) -> bool {
         let lacks_row = |name| {
             let node = self.client.node();
             let entry = node.workspace_entry(&self.prefix, name);
