@@ -6,10 +6,13 @@ use std::path::Path;
 
 use driftwood_crdt::DecodeError;
 use driftwood_crdt::codec::Reader;
-use driftwood_store::files::{replace, unfinished};
+use driftwood_store::files::replace_through;
 use driftwood_store::{make_folder, sync_folder};
 
 use crate::error::{Error, Result};
+
+/// The extension of a file that is being written. The name is fixed so that a file left by a crash is replaced or removed.
+const PARTIAL: &str = "partial";
 
 /// Decodes the start of a file, unless it is missing.
 pub(super) fn read_file<T>(
@@ -37,14 +40,14 @@ pub(super) fn write_file(path: &Path, bytes: &[u8]) -> Result<()> {
             make_folder(folder)?;
             folder.parent().map_or(Ok(()), sync_folder)?;
         }
-        replace(path, bytes).map(drop)
+        replace_through(path.with_extension(PARTIAL), path, bytes).map(drop)
     };
     write().map_err(Error::io("write", path))
 }
 
 /// Durably removes a file, if it exists.
 pub(super) fn remove_file(path: &Path) -> Result<()> {
-    for file in [&unfinished(path), path] {
+    for file in [&path.with_extension(PARTIAL), path] {
         match fs::remove_file(file) {
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             removed => removed

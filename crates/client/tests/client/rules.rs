@@ -310,7 +310,7 @@ fn the_next_run_finishes_a_replacement_that_has_stopped_halfway() -> Result<()> 
         prepend(&doc, "later")?;
         // This folder keeps the entry from being written, after the log has been replaced.
         let hash = driftwood_sync::PurgeId::of(&DocumentName::new("trip")?);
-        let obstacle = dir.join(format!("a/refused/{hash}.new"));
+        let obstacle = dir.join(format!("a/refused/{hash}.partial"));
         fs::create_dir_all(&obstacle)?;
         let mut events = repo.events();
         repo.connect(&relay.url()).await?;

@@ -43,7 +43,15 @@ pub fn create_private(path: &Path) -> io::Result<File> {
 /// # Errors
 /// If a file operation fails. The file then has its old content or the new one.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<File> {
-    replace_with(path, bytes, |it| File::create_new(it))
+    replace_through(unfinished(path), path, bytes)
+}
+
+/// Like [`replace`], with another name for the file while it is being written.
+///
+/// # Errors
+/// As [`replace`].
+pub fn replace_through(new: PathBuf, path: &Path, bytes: &[u8]) -> io::Result<File> {
+    replace_with((new, path), bytes, |it| File::create_new(it))
 }
 
 /// Like [`replace`], for a file that only its owner can read.
@@ -51,7 +59,7 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<File> {
 /// # Errors
 /// As [`replace`].
 pub fn replace_private(path: &Path, bytes: &[u8]) -> io::Result<File> {
-    replace_with(path, bytes, create_private)
+    replace_with((unfinished(path), path), bytes, create_private)
 }
 
 /// The name of a file while it is being [replaced](replace). It is fixed, so that crashes leave at most one such file.
@@ -60,11 +68,10 @@ pub fn unfinished(path: &Path) -> PathBuf {
 }
 
 fn replace_with(
-    path: &Path,
+    (new, path): (PathBuf, &Path),
     bytes: &[u8],
     create: fn(&Path) -> io::Result<File>,
 ) -> io::Result<File> {
-    let new = unfinished(path);
     let _reported_by_create = fs::remove_file(&new);
     let mut file = NamedTempFile::from_parts(create(&new)?, TempPath::try_from_path(new)?);
     file.write_all(bytes)?;
