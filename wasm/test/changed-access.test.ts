@@ -9,6 +9,7 @@ import {
   onRefused,
   open,
   type OpenOptions,
+  type Refused,
   refused,
   unsent,
   type Workspace,
@@ -101,10 +102,10 @@ test.each(Array.from({ length: 12 }, (_, index) => index + 1))(
     const prefix = `issues/closing-${count}/`;
     const { name } = await issue(prefix);
     const files = fileStorage(temporaryFolder());
-    let onTransaction = () => undefined;
-    const connect = async (namespace) => {
+    let onTransaction = () => Promise.resolve();
+    const connect: typeof files.open = async (namespace) => {
       const connection = await files.open(namespace);
-      const transact = async (run) => {
+      const transact: typeof connection.transact = async (run) => {
         await onTransaction();
         await connection.transact(run);
       };
@@ -115,11 +116,13 @@ test.each(Array.from({ length: 12 }, (_, index) => index + 1))(
     await all.synced();
     all.offline(true);
     await doc.text("body").insert(0, "Unsent").saved("local");
-    let [shown, left] = [undefined, count];
-    const announced = [];
+    let shown: readonly Refused[] | undefined;
+    let left = count;
+    const announced: Refused[] = [];
     onTestFinished(onRefused(all, (entries) => (shown = entries)));
     all.on("refused", (entry) => announced.push(entry));
-    for (const source of [all, doc]) source.on("error", () => undefined);
+    all.on("error", () => undefined);
+    doc.on("error", () => undefined);
     await expect.poll(() => shown).toEqual([]);
     onTransaction = async () => {
       if (doc.status.access === "none" && --left === 0) void doc.close();
@@ -137,7 +140,7 @@ test("a document that is opening gets the workspace's new token", async () => {
   const [denied, granted] = [await issue(prefix), await issue(prefix)];
   const all = await started(prefix, device("ben", { ...stored(), keep: "opened" }));
   all.on("error", () => undefined);
-  const openings = [all.open(denied.name), all.open(granted.name)];
+  const openings = [all.open(denied.name), all.open(granted.name)] as const;
   all.setToken(tokenOf("ben", "write", { docs: [{ name: granted.name, right: "read" }] }));
   const [empty, first, second] = await Promise.all([...openings, all.open(granted.name)]);
   for (const doc of [empty, first, second]) onTestFinished(() => doc.close());
