@@ -33,7 +33,7 @@ test("the list is searched and gone through with the keyboard alone", { tag: "@f
   await expect(notes.list.getByRole("link")).toHaveCount(3);
 });
 
-test("a notebook has room for more notes than it keeps open", async ({ openNotes, relay }) => {
+test("a notebook has room for more notes than it keeps open @full", async ({ openNotes, relay }) => {
   test.slow();
   // The demo keeps 20 notes open. A 0.1.0 relay takes 256 documents on a connection.
   const count = FULL_SCALE ? 260 : 30;

@@ -49,7 +49,7 @@ test("who has no token works on alone, and logs in without a reload", async ({ o
   await expect(reader.connection).toHaveText("Connected");
 });
 
-test("no error shows the library's message, whatever its code", async () => {
+test("no error shows the library's message, whatever its code @full", async () => {
   const reference = await readFile(new URL("../../docs/reference/errors.md", import.meta.url), "utf8");
   for (const code of new Set(reference.match(/(?<=`)[A-Z_]{3,}(?=`)/g))) {
     const error = Object.assign(new Error("--auth-rule"), { code });
@@ -58,7 +58,7 @@ test("no error shows the library's message, whatever its code", async () => {
   }
 });
 
-test("a relay that turns everybody away is asked less and less often", async ({ context, relay }) => {
+test("a relay that turns everybody away is asked less and less often @full", async ({ context, relay }) => {
   const dialled: number[] = [];
   const page = await context.newPage();
   await page.routeWebSocket(relay.url, (socket) => {

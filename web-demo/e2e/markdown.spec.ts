@@ -14,7 +14,7 @@ const LINES = `${SENTENCE}\n`.repeat(LENGTH / SENTENCE.length);
 const texts = { "a text without blank lines": LINES, "a text in one line": LINES.replaceAll("\n", "") };
 
 for (const [name, doc] of Object.entries(texts)) {
-  test(`a key has little read anew of ${name}`, () => {
+  test(`a key has little read anew of ${name} @full`, () => {
     const state = EditorState.create({ doc, extensions: markdown() });
     const before = wholeTree(state);
     for (const at of [0, doc.length >> 1, doc.length]) {
@@ -29,7 +29,7 @@ for (const [name, doc] of Object.entries(texts)) {
   });
 }
 
-test("the signs of long texts still count", () => {
+test("the signs of long texts still count @full", () => {
   const state = EditorState.create({ doc: `${LINES}\n# Heading`, extensions: markdown() });
   const names = new Set<string>();
   wholeTree(state).iterate({ from: LINES.length - 100, enter: ({ name }) => void names.add(name) });

@@ -1,7 +1,7 @@
 import { Notebook } from "../src/notebook";
 import { expect, test } from "./support/test";
 
-test("a key changes nothing in the list but what it says of that note", async () => {
+test("a key changes nothing in the list but what it says of that note @full", async () => {
   const notebook = await Notebook.open({ notebook: "keys", relays: [], isPrivate: false });
   const ids = [1, 2, 3].map(() => notebook.create());
   const docs = await Promise.all(ids.map((id) => notebook.note(id)));

@@ -2,7 +2,7 @@ import type { Page } from "@playwright/test";
 import { stopClockWhenIdle } from "../../wasm/test/idle-clock";
 import { expect, test } from "./support/test";
 
-test("names and cursors of the others show up and vanish", async ({ openNotes, relay, request }) => {
+test("names and cursors of the others show up and vanish @full", async ({ openNotes, relay, request }) => {
   const ana = await openNotes({ relay });
   const ben = await openNotes({ relay });
   await ana.rename("Ana");

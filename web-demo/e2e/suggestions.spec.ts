@@ -18,7 +18,7 @@ const lines = ({ editor }: NotesPage): Promise<string[]> =>
       ),
     );
 
-test("one user suggests and another decides, with the keyboard alone", async ({ openNotes, relay }) => {
+test("one user suggests and another decides, with the keyboard alone @full", async ({ openNotes, relay }) => {
   const [ada, gil] = [await openNotes({ relay }), await openNotes({ relay })];
   await create(ada, "page", "Invoice");
   await ada.editor.pressSequentially("Pay 10\nSoon\nThanks");

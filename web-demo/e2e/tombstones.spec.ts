@@ -112,7 +112,10 @@ async function visit(page: Page, days: number[], action?: () => Promise<unknown>
   }
 }
 
-test("the store stays bounded over many loads, and shrinks when the deletions stop", async ({ context, newPage }) => {
+test("the store stays bounded over many loads, and shrinks when the deletions stop @full", async ({
+  context,
+  newPage,
+}) => {
   const page = await newPage(context);
   const sizes: number[] = [];
   for (let day = 0; day < 200; day += 10) {

@@ -3,7 +3,7 @@ import { fileURLToPath } from "node:url";
 import { createServer } from "vite-7";
 import { expect, test } from "./support/test";
 
-test("the package is found by Vite 7, which puts it together anew", async ({ page }) => {
+test("the package is found by Vite 7, which puts it together anew @full", async ({ page }) => {
   const server = await createServer({
     root: fileURLToPath(new URL("fixtures/vite", import.meta.url)),
     configFile: false,

@@ -24,8 +24,10 @@ await suite("defaults", 1, (test) => {
   test("the HTTP API hides deleted documents", async (t, server) =>
     checks.hidesDeletedDocuments(t, await start(t, server)));
 
-  test("a document without free replica IDs can be deleted, restored and discarded", async (t, server) =>
-    checks.deletesAFullDocument(t, await start(t, server)));
+  // It takes minutes on a database. The gate runs it on a data folder.
+  if (process.env.DRIFTWOOD_FULL_SCALE)
+    test("a document without free replica IDs can be deleted, restored and discarded", async (t, server) =>
+      checks.deletesAFullDocument(t, await start(t, server)));
 
   test("a revoked user's token without iat is refused", async (t, server) =>
     checks.refusesRevokedTokensWithoutIssueTime(await start(t, server, AUTH)));

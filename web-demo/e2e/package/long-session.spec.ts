@@ -49,7 +49,7 @@ function expectLevel(first, last) {
   expect(last[1], "the module's memory").toBeLessThan(1.25 * first[1]);
 }
 
-test("memory levels off in Node", async ({ relay }) => {
+test("memory levels off in Node @full", async ({ relay }) => {
   test.setTimeout(600_000);
   const sizes = await runScript(
     { relay: relay.url },
@@ -67,7 +67,7 @@ test("memory levels off in Node", async ({ relay }) => {
   expectLevel(...sizes);
 });
 
-test("memory levels off in Chromium", async ({ tab, relay }) => {
+test("memory levels off in Chromium @full", async ({ tab, relay }) => {
   test.setTimeout(1_200_000);
   const [session, sizes] = [await tab.page.context().newCDPSession(tab.page), []];
   await tab.run(exposeMemory);
