@@ -70,8 +70,9 @@ export class PageStatusStore {
     };
     workspace.on("error", (error) => {
       const { code, message } = error;
-      if (code === "STORE_CORRUPT") this.workspaceStorage = { code, message };
-      else if (code === "STORAGE_FULL" || code === "STORAGE_FAILED") this.workspaceStorage ??= { code, message };
+      if (code === "STORE_CORRUPT") this.workspaceStorage = { code: "STORE_CORRUPT", message };
+      else if (code === "STORAGE_FULL") this.workspaceStorage ??= { code: "STORAGE_FULL", message };
+      else if (code === "STORAGE_FAILED") this.workspaceStorage ??= { code: "STORAGE_FAILED", message };
       // Every open document reports missing storage itself.
       else if (code !== "STORAGE_UNAVAILABLE") this.error = error;
       this.update();
