@@ -5,10 +5,7 @@ import { expect, pageAddress, test } from "./support/test";
 const editor = (page: Page, device: string): Locator => page.getByRole("textbox", { name: `Page on the ${device}` });
 const firstVisit = (address: string): string => address.replace("notebook&", "");
 
-test("a first visit shows two devices that merge offline edits, and leads to the notebook @full", async ({
-  page,
-  relay,
-}) => {
+test("a first visit shows two devices that merge offline edits, and leads to the notebook", async ({ page, relay }) => {
   const address = firstVisit(pageAddress(relay));
   await page.goto(address);
   const [laptop, phone] = [editor(page, "Laptop"), editor(page, "Phone")];

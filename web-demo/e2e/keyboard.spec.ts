@@ -34,7 +34,7 @@ test("a note that is opened again leaves the focus where it is", { tag: "@full" 
   }
 });
 
-test("a key that is held down makes one note, and deletes one @full", async ({ openNotes }) => {
+test("a key that is held down makes one note, and deletes one", async ({ openNotes }) => {
   const { page, list, title } = await openNotes();
   const hold = async (key: string): Promise<void> => {
     for (let press = 0; press < 3; press += 1) await page.keyboard.down(key);

@@ -274,17 +274,8 @@ pub(super) fn end_to_end(workspace: &Workspace) -> Result<()> {
 pub(super) fn firefox(workspace: &Workspace) -> Result<()> {
     let firefox = browser::FIREFOX.find()?;
     let mut test = end_to_end_tests(workspace);
-    test.args(["--", "reload", "package/accounts", "package/bursts"]);
-    // The gate runs these in Chromium, and the steps `storage-faults` and `tab-stories` cover Firefox's storage and tabs.
-    if system::is_full_scale() {
-        test.args([
-            "fields",
-            "offline",
-            "presence",
-            "tabs",
-            "package/slow-module",
-        ]);
-    }
+    test.args(["--", "fields", "offline", "presence", "reload", "tabs"])
+        .args(["package/accounts", "package/bursts", "package/slow-module"]);
     test.env("DRIFTWOOD_BROWSER", "firefox")
         .env("FIREFOX_PATH", firefox);
     process::run(&mut test)

@@ -371,7 +371,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "firefox",
-        about: "reloads, accounts and bursts in Firefox; at full scale also tabs, focus and typing",
+        about: "storage, tab, focus and typing tests in Firefox",
         needs: &["gecko", "binaries", "page"],
         run: runners::firefox,
         suites: Some(tally::playwright),
