@@ -109,8 +109,10 @@ impl<S: Shell> Document<S> {
         let (entry, is_revocation) = (copy.entry.clone(), copy.plan.is_revocation);
         let is_replaced = client.replace_copy(copy).await?;
         let has_restarted = self.outcomes.borrow().len() > restarts;
-        // The app has closed the document during the write, so no restart reports the replacement.
-        if is_replaced && !has_restarted && client.document(&self.name).is_none() {
+        // No restart reports the replacement if the app has closed the document during the write. A document that a wipe or
+        // another user has closed is not persistent, and its work must not be shown.
+        let is_closed_by_app = self.persistent.get() && client.document(&self.name).is_none();
+        if is_replaced && !has_restarted && is_closed_by_app {
             if let Some(entry) = entry {
                 let error = Error::SetAside(entry.code, entry.reason.message.clone());
                 (client.set_aside.borrow_mut()).push((self.name.clone(), error.into()));
