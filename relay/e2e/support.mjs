@@ -66,9 +66,11 @@ export const replicated = (target) =>
 
 /** Waits for a truthy result. @template T @param {string} what @param {() => T | Promise<T>} condition */
 export async function until(what, condition) {
-  for (const end = Date.now() + 60_000; Date.now() < end; await sleep(25)) {
+  // The pauses grow, because the requests of many waiting tests would otherwise keep a core busy.
+  for (const start = Date.now(); Date.now() < start + 60_000;) {
     const result = await condition();
     if (result) return result;
+    await sleep(Math.min(25 + (Date.now() - start) / 5, 400));
   }
   throw new Error(`timed out: ${what}`);
 }

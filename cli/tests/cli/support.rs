@@ -183,12 +183,13 @@ impl Drop for Running {
     }
 }
 
-/// Polls until a condition holds, and panics on timeout.
+/// Polls until a condition holds, and panics on timeout. The pauses grow, because many conditions start a process.
 pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let give_up = Instant::now() + PATIENCE;
+    let start = Instant::now();
     while !is_so() {
-        assert!(Instant::now() < give_up, "not in time: {what}");
-        thread::sleep(Duration::from_millis(10));
+        let waited = start.elapsed();
+        assert!(waited < PATIENCE, "not in time: {what}");
+        thread::sleep((waited / 3).clamp(Duration::from_millis(10), Duration::from_millis(400)));
     }
 }
 

@@ -41,6 +41,19 @@ const firefoxOptions = (): LaunchOptions => ({
     "dom.ipc.processPrelaunch.enabled": false,
     // Firefox draws its whole window in software, even when it is headless.
     "layout.frame_rate": 20,
+    "ui.caretBlinkTime": 0,
+    // Work in the background that no test needs.
+    "javascript.options.asyncstack": false,
+    "places.history.enabled": false,
+    "browser.sessionstore.interval": 3_600_000,
+    "browser.translations.enable": false,
+    "reader.parse-on-load.enabled": false,
+    "layout.spellcheckDefault": 0,
+    "signon.rememberSignons": false,
+    "extensions.formautofill.addresses.enabled": false,
+    "extensions.formautofill.creditCards.enabled": false,
+    "extensions.webcompat.enable_interventions": false,
+    "extensions.webcompat.enable_shims": false,
   },
 });
 
