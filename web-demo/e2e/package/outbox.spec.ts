@@ -102,6 +102,8 @@ test("the outbox uploads only to the document's relay, and only as its user", as
   await team.relay.kill();
   await tab.edit("private", team.first, "first");
   await tab.edit("own", team.second, "second");
+  // The first user's client could otherwise still be redialling, and would rightly upload its edit.
+  await tab.reload();
   await team.relay.restart();
   await tab.edit("elsewhere", { ...team.first, relay: other.url }, "third");
   await tab.open("another", team.second);
