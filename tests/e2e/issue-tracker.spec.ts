@@ -34,7 +34,7 @@ test(
   },
 );
 
-test("the app works without the features that plain HTTP lacks", async ({ signIn }) => {
+test("the app works without the features that plain HTTP lacks", { tag: "@full" }, async ({ signIn }) => {
   // The example listens on the loopback address, which is always a secure context.
   const ada = await signIn("ada", () => {
     for (const name of ["randomUUID", "subtle"]) Reflect.deleteProperty(Crypto.prototype, name);

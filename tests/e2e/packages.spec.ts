@@ -9,7 +9,7 @@ import { checkReactApp } from "./support/react-app";
 const manifest = (folder: string): Record<string, unknown> =>
   JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
 
-test("a Vite + React + TypeScript app builds and syncs", async ({ project, browser }) => {
+test("a Vite + React + TypeScript app builds and syncs", { tag: "@full" }, async ({ project, browser }) => {
   project.copy("tests/e2e/fixtures/react-app");
   await project.run('npm install "$DIST"/*.tgz');
   expect(project.read("node_modules/driftwood-sync/dist/THIRD-PARTY.txt")).toMatch(/^lz4_flex \d/m);

@@ -117,12 +117,12 @@ describe("random pages", () => {
     ],
     ["BlockNote", blockNote, (random) => [blockNoteGroup(random)]],
   ])(
-    "opening, focusing and clicking through 200 of them in two %s editors changes no version",
+    "opening, focusing and clicking through them in two %s editors changes no version",
     async (_, create, contentOf) => {
       seedRandomness(1);
       const [script, ada, ben] = [await create(), await create(), await create()];
       script.close();
-      for (let seed = 1; seed <= 200; seed += 1) {
+      for (let seed = 1; seed <= (process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 200 : 60); seed += 1) {
         const random = dice(seed);
         // Ada opens each page, and Ben's open editor displays it as a remote change.
         ada.close();

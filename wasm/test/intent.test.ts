@@ -19,8 +19,7 @@ import { seedRandomness } from "./seeded.js";
 /** Multiplies the number of seeds. */
 const SCALE = Number(process.env["INTENT_SCALE"] ?? 1);
 
-/** The results of y-prosemirror do not change with Driftwood's code, so only the full tier measures them. */
-const RUNS_PEER = process.env["DRIFTWOOD_FULL_SCALE"] === "1";
+const IS_FULL = process.env["DRIFTWOOD_FULL_SCALE"] === "1";
 
 /** docs/internals/page-format.md lists these. */
 const KNOWN_ANOMALIES = [
@@ -118,15 +117,16 @@ async function failures(
 }
 
 test.each([
-  [2, 1_000, 1],
-  [3, 300, 3],
+  [2, IS_FULL ? 1_000 : 250, 1],
+  [3, IS_FULL ? 300 : 75, 3],
 ])(
   "concurrent commands of %i authors keep their intent",
   async (authors, seeds, anomaliesMax) => {
     const ours = await failures("Driftwood", driftwoodReplica, authors, seeds * SCALE);
     expect(ours.filter((failure) => !KNOWN_ANOMALIES.some((known) => known.test(failure)))).toEqual([]);
     if (SCALE <= 1) expect(ours.length).toBeLessThanOrEqual(anomaliesMax);
-    if (!RUNS_PEER) return;
+    // The results of y-prosemirror do not change with Driftwood's code, so only the full tier measures them.
+    if (!IS_FULL) return;
     const theirs = await failures("y-prosemirror", yjsReplica, authors, seeds * SCALE);
     expect(ours.length).toBeLessThan(theirs.length);
   },

@@ -176,7 +176,7 @@ async function typeAt(field: Locator, end: "Home" | "End", text: string): Promis
   await field.pressSequentially(text);
 }
 
-test("Backspace that is held down stops where the field is empty", async ({ openNotes }) => {
+test("Backspace that is held down stops where the field is empty", { tag: "@full" }, async ({ openNotes }) => {
   const notes = await openNotes();
   await notes.newNote("Kept");
   for (const text of ["milk", "tea"]) await notes.addTodo(text);

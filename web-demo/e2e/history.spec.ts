@@ -107,39 +107,43 @@ test(
   },
 );
 
-test("a name goes to the previewed version, and only a new name replaces it", async ({ openNotes, startRelay }) => {
-  const relay = await startRelay({ args: ["--history", "*"] });
-  const ada = await openNotes({ relay });
-  const { page } = ada;
-  const [name, preview] = [page.getByLabel("Version name"), region(page, "Preview")];
-  const names = page.getByRole("list", { name: "Versions" }).locator("bdi");
-  await ada.newNote("Offer");
-  await ada.type("Ten");
-  await button(page, "History").press("Enter");
-  await expect(preview).toContainText("Ten");
+test(
+  "a name goes to the previewed version, and only a new name replaces it",
+  { tag: "@full" },
+  async ({ openNotes, startRelay }) => {
+    const relay = await startRelay({ args: ["--history", "*"] });
+    const ada = await openNotes({ relay });
+    const { page } = ada;
+    const [name, preview] = [page.getByLabel("Version name"), region(page, "Preview")];
+    const names = page.getByRole("list", { name: "Versions" }).locator("bdi");
+    await ada.newNote("Offer");
+    await ada.type("Ten");
+    await button(page, "History").press("Enter");
+    await expect(preview).toContainText("Ten");
 
-  const ben = await open(new URL(page.url()).hash.slice(1), { relay: relay.url });
-  await ben.text("body").insert(3, " million").saved("relay");
-  await ben.close();
-  await expect(name).toBeFocused();
-  for (const label of ["Seen", "Approved"]) {
-    await name.fill(label);
-    await name.press("Enter");
-    await expect(names).toHaveText(["Latest", label]);
-  }
-  await name.clear();
-  await expect(button(page, "Save")).toBeDisabled();
-  await expect(preview.getByLabel("Text of this version")).toHaveText("Ten");
-  await page.keyboard.press("Escape");
+    const ben = await open(new URL(page.url()).hash.slice(1), { relay: relay.url });
+    await ben.text("body").insert(3, " million").saved("relay");
+    await ben.close();
+    await expect(name).toBeFocused();
+    for (const label of ["Seen", "Approved"]) {
+      await name.fill(label);
+      await name.press("Enter");
+      await expect(names).toHaveText(["Latest", label]);
+    }
+    await name.clear();
+    await expect(button(page, "Save")).toBeDisabled();
+    await expect(preview.getByLabel("Text of this version")).toHaveText("Ten");
+    await page.keyboard.press("Escape");
 
-  await saveVersion(ada, "Raised");
-  await saveVersion(ada, "Withdrawn");
-  await ada.goOffline(true);
-  await button(page, "History").click();
-  await expect(page.getByRole("dialog")).toContainText("it needs a connection");
-  await expect(name).toBeHidden();
-  await page.keyboard.press("Escape");
-  await ada.goOffline(false);
-  await button(page, "History").click();
-  await expect(names).toHaveText(["Withdrawn", "Approved"]);
-});
+    await saveVersion(ada, "Raised");
+    await saveVersion(ada, "Withdrawn");
+    await ada.goOffline(true);
+    await button(page, "History").click();
+    await expect(page.getByRole("dialog")).toContainText("it needs a connection");
+    await expect(name).toBeHidden();
+    await page.keyboard.press("Escape");
+    await ada.goOffline(false);
+    await button(page, "History").click();
+    await expect(names).toHaveText(["Withdrawn", "Approved"]);
+  },
+);

@@ -48,23 +48,23 @@ test("pages move by dragging, keyboard and dialog, and opposite offline moves fo
   await expect.poll(() => outline(one)).toEqual(["Birch"]);
 });
 
-test("a note that was never opened can be searched and read offline, and a second tab opens on it", async ({
-  openNotes,
-  relay,
-  context,
-}) => {
-  const [writer, reader] = [await openNotes({ relay }), await openNotes({ relay, context })];
-  await writer.newNote("Tides");
-  await writer.type("noon");
-  await writer.newNote("Other");
-  await expect(reader.link("Tides")).toContainText("noon");
-  await expect(reader.link("Other")).toBeVisible();
-  await relay.kill();
-  await reader.page.reload();
+test(
+  "a note that was never opened can be searched and read offline, and a second tab opens on it",
+  { tag: "@full" },
+  async ({ openNotes, relay, context }) => {
+    const [writer, reader] = [await openNotes({ relay }), await openNotes({ relay, context })];
+    await writer.newNote("Tides");
+    await writer.type("noon");
+    await writer.newNote("Other");
+    await expect(reader.link("Tides")).toContainText("noon");
+    await expect(reader.link("Other")).toBeVisible();
+    await relay.kill();
+    await reader.page.reload();
 
-  await reader.page.getByRole("searchbox").fill("noon");
-  await reader.page.keyboard.press("Enter");
-  await reader.expectText("noon");
-  const tab = await openNotes({ relay, context });
-  await expect(tab.title).toHaveValue("Tides");
-});
+    await reader.page.getByRole("searchbox").fill("noon");
+    await reader.page.keyboard.press("Enter");
+    await reader.expectText("noon");
+    const tab = await openNotes({ relay, context });
+    await expect(tab.title).toHaveValue("Tides");
+  },
+);

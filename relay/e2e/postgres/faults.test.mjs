@@ -25,7 +25,7 @@ import {
 
 /** @typedef {import("./support.mjs").Test} Test */
 
-const KILL_ROUNDS = FULL_SCALE ? 200 : 20;
+const KILL_ROUNDS = FULL_SCALE ? 200 : 6;
 const OUTAGE_MS = 10_000;
 /** A client pauses at this many unacknowledged changes. At a fixed rate, the backlog would grow without bound on a busy machine. */
 const UNACKNOWLEDGED_MAX = 3;

@@ -9,7 +9,7 @@ import { open } from "../../../wasm/dist/index.node.js";
 import { signingKey, until } from "../support.mjs";
 import { client, content, documentId, FULL_SCALE, readyRelay, readyRelays, responds, send, suite } from "./support.mjs";
 
-const ROUNDS = FULL_SCALE ? 100 : 12;
+const ROUNDS = FULL_SCALE ? 100 : 5;
 const key = signingKey();
 
 const [HELLO, OPEN, DELTA, ACK, ERROR] = [1, 2, 4, 5, 7];

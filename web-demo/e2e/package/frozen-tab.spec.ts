@@ -55,46 +55,50 @@ test("a tab uploads its own files and those of a tab that froze during its uploa
   expect([await tab.codes(), await visible.codes()]).toEqual([[], []]);
 });
 
-test("a tab does not repeat the slow uploads of a tab that answers", async ({ tab, newTab, relay }) => {
-  await openWithAttachments(tab, relay.url);
-  const release = await startUploads(tab);
-  const sibling = await newTab(tab);
-  let parts = 0;
-  sibling.page.on("request", (request) => {
-    parts += Number(request.method() === "PUT");
-  });
-  // The test sends each ping, so that a busy machine cannot make the first tab look frozen.
-  await sibling.run(() => {
-    const [interval, post] = [window.setInterval, Reflect.get(BroadcastChannel.prototype, "postMessage")];
-    window.pings = [];
-    window.answers = [];
-    window.setInterval = (run, ms, ...args) => (ms === 1_000 ? pings.push(run) && 0 : interval(run, ms, ...args));
-    BroadcastChannel.prototype.postMessage = function (message) {
-      if (this.name.startsWith("dw-upload"))
-        answers.push(
-          new Promise((resolve) => {
-            this.addEventListener("message", resolve, { once: true });
-          }),
-        );
-      post.call(this, message);
-    };
-  });
-  await openWithAttachments(sibling, relay.url);
-  await expect.poll(() => waitingUploads(sibling)).toBe(2);
-  expect(
-    await sibling.run(async () => {
-      for (let round = 0; round < 5; round++) {
-        for (const ping of pings) ping();
-        await Promise.all(answers);
-      }
-      return answers.length;
-    }),
-  ).toBe(10);
-  expect(await waitingUploads(sibling)).toBe(2);
-  await release();
-  await sibling.run(() => doc.saved("relay"));
-  expect(parts).toBe(0);
-});
+test(
+  "a tab does not repeat the slow uploads of a tab that answers",
+  { tag: "@full" },
+  async ({ tab, newTab, relay }) => {
+    await openWithAttachments(tab, relay.url);
+    const release = await startUploads(tab);
+    const sibling = await newTab(tab);
+    let parts = 0;
+    sibling.page.on("request", (request) => {
+      parts += Number(request.method() === "PUT");
+    });
+    // The test sends each ping, so that a busy machine cannot make the first tab look frozen.
+    await sibling.run(() => {
+      const [interval, post] = [window.setInterval, Reflect.get(BroadcastChannel.prototype, "postMessage")];
+      window.pings = [];
+      window.answers = [];
+      window.setInterval = (run, ms, ...args) => (ms === 1_000 ? pings.push(run) && 0 : interval(run, ms, ...args));
+      BroadcastChannel.prototype.postMessage = function (message) {
+        if (this.name.startsWith("dw-upload"))
+          answers.push(
+            new Promise((resolve) => {
+              this.addEventListener("message", resolve, { once: true });
+            }),
+          );
+        post.call(this, message);
+      };
+    });
+    await openWithAttachments(sibling, relay.url);
+    await expect.poll(() => waitingUploads(sibling)).toBe(2);
+    expect(
+      await sibling.run(async () => {
+        for (let round = 0; round < 5; round++) {
+          for (const ping of pings) ping();
+          await Promise.all(answers);
+        }
+        return answers.length;
+      }),
+    ).toBe(10);
+    expect(await waitingUploads(sibling)).toBe(2);
+    await release();
+    await sibling.run(() => doc.saved("relay"));
+    expect(parts).toBe(0);
+  },
+);
 
 test("a tab takes the socket, the downloads and the outbox from a frozen tab", async ({ tab, newTab, relay }) => {
   const [writer, visible] = [await newTab(), await newTab(tab)];
@@ -120,7 +124,7 @@ test("a tab takes the socket, the downloads and the outbox from a frozen tab", a
   await restoreDelay();
 });
 
-test("a document is compacted although another tab keeps the compaction lock", async ({ tab }) => {
+test("a document is compacted although another tab keeps the compaction lock", { tag: "@full" }, async ({ tab }) => {
   await tab.open("note");
   await tab.run(async () => {
     await new Promise((resolve) => {

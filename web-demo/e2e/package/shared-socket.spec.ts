@@ -62,23 +62,27 @@ function stopClocks(): void {
   Date.now = () => wall;
 }
 
-test("several tabs use one socket, and do not upload each other's keystrokes", async ({ newTab, relay }) => {
-  const [tabs, keystrokes] = FULL_SCALE ? [10, 50] : [4, 10];
-  const profile = new Profile(newTab);
-  for (let count = 0; count < tabs; count++) await profile.open({ relay: relay.url }, postponePings);
-  for (const tab of profile.tabs) await tab.run(stopClocks);
-  const typist = profile.tabs[tabs - 1];
-  for (let count = 0; count < keystrokes; count++) await typist.write("x", "relay");
-  // A tab's own edit ends the deferral of the changes before it, so no upload is still to come afterwards.
-  for (const [index, tab] of profile.tabs.entries()) {
-    await expect.poll(tab.text, { intervals: [20] }).toHaveLength(keystrokes + index);
-    await tab.run(() => doc.saved("relay"));
-    await tab.write("y", "relay");
-  }
-  expect(await onRelay(relay, "note")).toBe("x".repeat(keystrokes) + "y".repeat(tabs));
-  await expect.poll(() => profile.deltasSent).toBe(keystrokes + tabs);
-  expect(profile.holders()).toHaveLength(1);
-});
+test(
+  "several tabs use one socket, and do not upload each other's keystrokes",
+  { tag: "@full" },
+  async ({ newTab, relay }) => {
+    const [tabs, keystrokes] = FULL_SCALE ? [10, 50] : [4, 10];
+    const profile = new Profile(newTab);
+    for (let count = 0; count < tabs; count++) await profile.open({ relay: relay.url }, postponePings);
+    for (const tab of profile.tabs) await tab.run(stopClocks);
+    const typist = profile.tabs[tabs - 1];
+    for (let count = 0; count < keystrokes; count++) await typist.write("x", "relay");
+    // A tab's own edit ends the deferral of the changes before it, so no upload is still to come afterwards.
+    for (const [index, tab] of profile.tabs.entries()) {
+      await expect.poll(tab.text, { intervals: [20] }).toHaveLength(keystrokes + index);
+      await tab.run(() => doc.saved("relay"));
+      await tab.write("y", "relay");
+    }
+    expect(await onRelay(relay, "note")).toBe("x".repeat(keystrokes) + "y".repeat(tabs));
+    await expect.poll(() => profile.deltasSent).toBe(keystrokes + tabs);
+    expect(profile.holders()).toHaveLength(1);
+  },
+);
 
 const failures: Record<string, (page: Page) => Promise<(() => Promise<unknown>) | void>> = {
   closes: (page) => page.close(),

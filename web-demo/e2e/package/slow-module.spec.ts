@@ -45,22 +45,26 @@ for (const [size, text] of [
   ["a short", "Milk"],
   ["a long", noise()],
 ]) {
-  test(`${size} note opens one transaction after the module, and takes no new replica ID`, async ({ tab, team }) => {
-    const options = { ...team.first, namespace: "user-1" };
-    await tab.open("note", options);
-    await tab.write(text, "relay");
-    await tab.close();
-    // A removal folds the log into buckets.
-    await tab.edit("other", options, "Bread");
-    await tab.call("destroy", "other", { ...options, discardUnsent: true });
-    await expect.poll(() => heldLocks(tab)).toEqual([]);
-    const pool = async () => (await tab.rows("driftwood:user-1")).filter(([key]) => key[0] === "ids");
-    const before = await pool();
-    expect(before).not.toEqual([]);
-    expect(await (await openSlowly(tab, "note", options))()).toEqual({ text, waits: 1 });
-    await tab.write("!", "relay");
-    expect([await pool(), await tab.codes()]).toEqual([before, []]);
-  });
+  test(
+    `${size} note opens one transaction after the module, and takes no new replica ID`,
+    { tag: "@full" },
+    async ({ tab, team }) => {
+      const options = { ...team.first, namespace: "user-1" };
+      await tab.open("note", options);
+      await tab.write(text, "relay");
+      await tab.close();
+      // A removal folds the log into buckets.
+      await tab.edit("other", options, "Bread");
+      await tab.call("destroy", "other", { ...options, discardUnsent: true });
+      await expect.poll(() => heldLocks(tab)).toEqual([]);
+      const pool = async () => (await tab.rows("driftwood:user-1")).filter(([key]) => key[0] === "ids");
+      const before = await pool();
+      expect(before).not.toEqual([]);
+      expect(await (await openSlowly(tab, "note", options))()).toEqual({ text, waits: 1 });
+      await tab.write("!", "relay");
+      expect([await pool(), await tab.codes()]).toEqual([before, []]);
+    },
+  );
 }
 
 test("the edit of another tab is shown, and that tab writes under another ID", async ({ tab, newTab }) => {
@@ -194,7 +198,7 @@ const recordSockets = (tab) =>
 const socketStates = (tab) => tab.run(() => sockets.map(({ readyState }) => readyState));
 const [OPEN, CLOSED] = [1, 3];
 
-test("the client syncs over the socket that opened before the module", async ({ tab, team }) => {
+test("the client syncs over the socket that opened before the module", { tag: "@full" }, async ({ tab, team }) => {
   await tab.edit("note", team.first, "Milk");
   await recordSockets(tab);
   // The socket must not expire, however slow the machine is.

@@ -75,22 +75,26 @@ test("a device that was away catches up in batches, and opens only the documents
   expect(await status(reader)).toMatchObject({ unsent: 0 });
 });
 
-test("a tab that is elected after the listing has arrived still catches up in batches", async ({ newTab, relay }) => {
-  const [writer, reader] = await twoDevices(newTab, relay, NAMES);
-  await reader.reload();
-  await appendToAll(writer, NAMES, "?");
-  await reader.run(() => {
-    const election = new Promise((resolve) => (window.elect = resolve));
-    const request = navigator.locks.request.bind(navigator.locks);
-    navigator.locks.request = (name, ...rest) =>
-      name.startsWith("dw-workspace:") ? election.then(() => request(name, ...rest)) : request(name, ...rest);
-  });
-  await openWorkspace(reader, { relay: relay.url });
-  await expect.poll(() => status(reader)).toMatchObject({ leader: false, progress: { total: NAMES.length } });
-  await reader.run(() => window.elect());
-  await synced(reader);
-  expect([await titles(reader), await opened(reader)]).toEqual([titled("Old?"), []]);
-});
+test(
+  "a tab that is elected after the listing has arrived still catches up in batches",
+  { tag: "@full" },
+  async ({ newTab, relay }) => {
+    const [writer, reader] = await twoDevices(newTab, relay, NAMES);
+    await reader.reload();
+    await appendToAll(writer, NAMES, "?");
+    await reader.run(() => {
+      const election = new Promise((resolve) => (window.elect = resolve));
+      const request = navigator.locks.request.bind(navigator.locks);
+      navigator.locks.request = (name, ...rest) =>
+        name.startsWith("dw-workspace:") ? election.then(() => request(name, ...rest)) : request(name, ...rest);
+    });
+    await openWorkspace(reader, { relay: relay.url });
+    await expect.poll(() => status(reader)).toMatchObject({ leader: false, progress: { total: NAMES.length } });
+    await reader.run(() => window.elect());
+    await synced(reader);
+    expect([await titles(reader), await opened(reader)]).toEqual([titled("Old?"), []]);
+  },
+);
 
 test("a sibling tab sees the copies that a batch has changed", async ({ newTab, relay }) => {
   const [writer, reader] = await twoDevices(newTab, relay, NAMES);
@@ -118,7 +122,7 @@ for (const edits of [0, 10]) {
   });
 }
 
-test("a large document is opened, so that only its new changes travel", async ({ newTab, relay }) => {
+test("a large document is opened, so that only its new changes travel", { tag: "@full" }, async ({ newTab, relay }) => {
   const [writer, reader] = await twoDevices(newTab, relay, ["notes/large", "notes/small"]);
   await writer.run(() =>
     ws.update(["notes/large"], (note) => note.map("data").set("noise", crypto.getRandomValues(new Uint8Array(8_000)))),

@@ -130,8 +130,14 @@ fn flips() -> impl Strategy<Value = u8> {
     prop_oneof![any::<u8>(), 1..8u8, (0..8u8).prop_map(|bit| 1 << bit)]
 }
 
+/// A case of these tests takes up to a second without optimisation, so they run a quarter of their cases below full scale.
+fn slow_cases(full: u32) -> ProptestConfig {
+    let is_full_scale = std::env::var_os("DRIFTWOOD_FULL_SCALE").is_some();
+    crate::testing::cases(if is_full_scale { full } else { full / 4 })
+}
+
 proptest! {
-    #![proptest_config(crate::testing::cases(64))]
+    #![proptest_config(slow_cases(64))]
 
     /// Two replicas edit and sync at random. The fast paths must match the general ones.
     #[test]

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::{NOW, check_merges, flips};
+use super::{NOW, check_merges, flips, slow_cases};
 use crate::testing::test;
 use crate::{ChangeKind, Changes, Delta, Doc, Edit, EditError, Item, Kind, Path, ReplicaId};
 
@@ -99,7 +99,7 @@ fn write(edit: &mut Edit<'_>, (what, which, at): (u8, usize, usize)) -> Result<(
 }
 
 proptest! {
-    #![proptest_config(crate::testing::cases(40))]
+    #![proptest_config(slow_cases(40))]
 
     /// Four replicas commit transactions and sync at random. A reader merges each one, whole and damaged, through both paths.
     #[test]
