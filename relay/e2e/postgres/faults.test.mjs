@@ -26,6 +26,8 @@ import {
 /** @typedef {import("./support.mjs").Test} Test */
 
 const KILL_ROUNDS = FULL_SCALE ? 200 : 6;
+/** A larger load on unoptimised relays would starve the other tests. */
+const [CLIENTS_PER_DOCUMENT, WRITE_INTERVAL_MS] = FULL_SCALE ? [5, 185] : [2, 400];
 const OUTAGE_MS = 10_000;
 /** A client pauses at this many unacknowledged changes. At a fixed rate, the backlog would grow without bound on a busy machine. */
 const UNACKNOWLEDGED_MAX = 3;
@@ -35,13 +37,13 @@ const DOCUMENTS = ["a", "b", "c", "d", "e", "f"];
 const key = signingKey();
 const AUTHENTICATION = ["--auth-key", key.file, "--auth-rule", "*:write"];
 
-/** Starts three relays behind a balancer, and 30 clients that each set a new key up to five times a second. @param {Test} t @param {string[]} flags */
+/** Starts three relays behind a balancer, and clients that keep setting new keys. @param {Test} t @param {string[]} flags */
 async function startLoad(t, flags) {
   const relays = await readyRelays(t, 3, flags);
   const balancer = await startBalancer(t, relays);
   const writers = await Promise.all(
-    Array.from({ length: 30 }, async (_, index) => {
-      const [user, name] = [`user${index}`, DOCUMENTS[Math.floor(index / 5)]];
+    Array.from({ length: DOCUMENTS.length * CLIENTS_PER_DOCUMENT }, async (_, index) => {
+      const [user, name] = [`user${index}`, DOCUMENTS[Math.floor(index / CLIENTS_PER_DOCUMENT)]];
       return {
         ...(await client(t, balancer, name, key.token({ sub: user }))),
         user,
@@ -63,7 +65,7 @@ async function startLoad(t, flags) {
   const timers = writers.map((writer, index) =>
     setInterval(() => {
       if (writer.written - writer.acknowledged < UNACKNOWLEDGED_MAX) write(writer);
-    }, 185 + index),
+    }, WRITE_INTERVAL_MS + index),
   );
   const stopWriting = () => timers.forEach(clearInterval);
   t.signal.addEventListener("abort", stopWriting);
@@ -101,7 +103,7 @@ async function startLoad(t, flags) {
    * @param {() => Promise<void>} fail @param {() => Promise<void>} recover
    */
   async function survive(fail, recover) {
-    const [leaving, staying] = [writers.slice(0, 15), writers.slice(15)];
+    const [leaving, staying] = [writers.slice(0, writers.length / 2), writers.slice(writers.length / 2)];
     await fail();
     for (const { doc } of leaving) doc.offline(true);
     await recover();

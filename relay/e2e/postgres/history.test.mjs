@@ -17,6 +17,7 @@ import {
 } from "../history.mjs";
 import { scratch, until } from "../support.mjs";
 import {
+  FULL_SCALE,
   announced,
   metric,
   needsSeaweed,
@@ -116,8 +117,10 @@ await suite("version history across relays", 3, (test) => {
     });
   });
 
-  test("a history stops aloud at the memory limit, still erases, and resumes", async (t, server) =>
-    stopsAloudAndStillErases(t, await site(t, server)));
+  // The gate runs it on a data folder.
+  if (FULL_SCALE)
+    test("a history stops aloud at the memory limit, still erases, and resumes", async (t, server) =>
+      stopsAloudAndStillErases(t, await site(t, server)));
 
   test("a history that an erasure cannot reach leaves the database", async (t, server) =>
     erasesAfterMemoryIsLowered(t, await site(t, server)));
