@@ -4,9 +4,10 @@ use driftwood_client::{Change, Origin};
 use driftwood_crdt::{
     ChangeKind, Doc, Item, Kind, MapRef, Path, ReplicaId, TextPatch, Unit, Value,
 };
+use driftwood_net::json;
 use serde_json::json;
 
-use crate::{json, note};
+use crate::note;
 
 /// The context shown on each side of a text change.
 const CONTEXT_CHARS: usize = 12;

@@ -10,7 +10,6 @@ mod describe;
 mod diff;
 mod drafts;
 mod folder;
-mod json;
 mod markdown;
 mod merge;
 mod mirror;

@@ -9,12 +9,13 @@ mod merge;
 
 use anyhow::Result;
 use driftwood_crdt::{Doc, Edit, EditError, Item};
+use driftwood_net::json;
 
 use self::front_matter::Metadata;
 pub(crate) use self::merge::{has_same_text, merge, plain_text};
 use crate::diff::has_words;
 use crate::note::{self, BODY, FILE, META};
-use crate::{json, text_edits};
+use crate::text_edits;
 
 const ENCODING: &str = "encoding";
 const NEWLINE: &str = "newline";

@@ -6,13 +6,13 @@ use anyhow::{Context as _, Result, ensure};
 use driftwood_client::storage::Storage;
 use driftwood_client::{Error, RefusedAction, RefusedEntry, RefusedWork, Repo};
 use driftwood_crdt::Value;
+use driftwood_net::json::from_value;
 use serde_json::json;
 use tokio::time::timeout;
 
 use super::{Outcome, checked_relay, count};
 use crate::access::Access;
 use crate::args::RefusedArgs;
-use crate::json::from_value;
 use crate::names::Names;
 use crate::output::{complain, confirm, one_line, stdout};
 use crate::problem::refusal;

@@ -102,7 +102,7 @@ fn lines(name: &str, doc: &Doc) -> Vec<Line> {
             lines.push(field(
                 &key,
                 value.as_str().map_or_else(
-                    || crate::json::from_value(&value).to_string(),
+                    || driftwood_net::json::from_value(&value).to_string(),
                     str::to_owned,
                 ),
             ));

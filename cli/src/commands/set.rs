@@ -3,12 +3,12 @@
 use anyhow::{Context as _, Result, bail};
 use driftwood_client::storage::Storage;
 use driftwood_crdt::Doc;
+use driftwood_net::json;
 use driftwood_sync::deletion;
 use serde_json::json;
 
 use super::{Outcome, check_is_note, load_existing, now_ms};
 use crate::args::SetKey;
-use crate::json;
 use crate::names::NoteName;
 use crate::note::{self, Todo};
 use crate::output::confirm;

@@ -3,9 +3,9 @@
 use anyhow::Result;
 use driftwood_client::storage::Storage;
 use driftwood_crdt::{Doc, Item, Kind, MapRef, TextRef, Value};
+use driftwood_net::json;
 
 use super::{Outcome, load_existing};
-use crate::json;
 use crate::names::NoteName;
 use crate::note::{self, BODY, notebook};
 use crate::output::{one_line, stdout};

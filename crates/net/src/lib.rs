@@ -12,4 +12,4 @@ pub mod tls;
 mod util;
 pub mod websocket;
 
-pub use util::{clock, is_loopback, random, secret, text};
+pub use util::{clock, is_loopback, json, random, secret, text};

@@ -1,6 +1,7 @@
 //! Access to the host system: the clock, randomness and text files.
 
 pub mod clock;
+pub mod json;
 pub mod secret;
 pub mod text;
 

@@ -6,37 +6,13 @@ use std::io;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use driftwood_crdt::{Doc, Dot, ItemRef, Kind, TreeRef, Value, limits};
+pub use driftwood_net::json::{from_value, to_value};
 use serde::ser::{SerializeMap, SerializeSeq};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value as Json;
 
 /// The largest integer that a JavaScript number holds exactly.
 const SAFE_INTEGER_MAX: u64 = (1 << 53) - 1;
-
-/// Converts a value to JSON. Bytes become an array of numbers.
-pub fn from_value(value: &Value) -> Json {
-    serde_json::to_value(value).expect("all keys are strings")
-}
-
-/// Converts JSON to a value.
-pub fn to_value(json: &Json) -> Value {
-    match json {
-        Json::Null => Value::Null,
-        Json::Bool(value) => Value::Bool(*value),
-        Json::Number(number) => match number.as_i64() {
-            Some(whole) => Value::Int(whole),
-            None => Value::Float(number.as_f64().unwrap_or_default()),
-        },
-        Json::String(text) => Value::String(text.clone()),
-        Json::Array(values) => Value::List(values.iter().map(to_value).collect()),
-        Json::Object(values) => Value::Map(
-            values
-                .iter()
-                .map(|(key, value)| (key.clone(), to_value(value)))
-                .collect(),
-        ),
-    }
-}
 
 /// How a document's JSON represents texts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]

@@ -2,9 +2,8 @@
 
 use driftwood_client::HistoryChange;
 use driftwood_crdt::{Dot, Kind, PathStep, Value, VersionOp};
+use driftwood_net::json::from_value;
 use serde_json::{Value as Json, json};
-
-use crate::json::from_value;
 
 fn id(dot: Dot) -> String {
     format!("{}:{}", dot.replica, dot.seq)
