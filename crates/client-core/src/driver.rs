@@ -110,6 +110,8 @@ pub struct Driver<S: Shell> {
     pub setup: RefCell<Setup>,
     options: Options,
     process: Rc<Process>,
+    /// Tells this client from the process's other ones, including later ones.
+    mark: Rc<()>,
     core: RefCell<Core>,
     is_pumping: Cell<bool>,
     /// Whether commands have been executed since the core last advanced.
@@ -162,6 +164,7 @@ impl<S: Shell> Driver<S> {
             setup: RefCell::new(setup),
             options,
             process,
+            mark: Rc::default(),
             is_pumping: Cell::new(false),
             is_behind: Cell::new(false),
             documents: RefCell::default(),

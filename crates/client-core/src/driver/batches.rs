@@ -184,7 +184,9 @@ impl<S: Shell> Driver<S> {
 
     /// Returns whether a document's stored copy is all that this client has of it.
     pub(super) fn is_at_rest(&self, name: &DocumentName) -> bool {
-        self.document(name).is_none() && !self.batches.has(name) && !self.process.has_retained(name)
+        self.document(name).is_none()
+            && !self.batches.has(name)
+            && !self.process.has_retained(&self.setup.borrow(), name)
     }
 
     fn may_upload_draft(&self) -> bool {

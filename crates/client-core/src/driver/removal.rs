@@ -59,6 +59,7 @@ impl<S: Shell> Driver<S> {
         }
         if persistent {
             self.storage.removals.set(self.storage.removals.get() + 1);
+            (self.process).remove_late(&self.setup.borrow().database, removal, &self.mark);
             if removal.kind() != RemovalKind::SetAside {
                 self.remove_drafts(removal);
             }

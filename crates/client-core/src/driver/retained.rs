@@ -5,7 +5,7 @@
 //! earlier changes, so each such open would otherwise add an ID to the document.
 
 use std::cell::RefCell;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use driftwood_crdt::Dot;
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
@@ -32,6 +32,8 @@ struct Retained {
     state: Rc<[u8]>,
     is_unsent: bool,
     is_cached: bool,
+    /// The [mark](super::Driver::mark) of the client that had the document open on its stored copy.
+    writer: Weak<()>,
 }
 
 impl Retained {
@@ -41,6 +43,12 @@ impl Retained {
             && self.setup.memory == setup.memory
             && self.setup.scope == setup.scope
             && (setup.uploads(&self.entry()) || is_local && self.owner == setup.owner())
+    }
+
+    fn is_removed(&self, database: &str, removal: &dyn Removal) -> bool {
+        removal.kind() != RemovalKind::SetAside
+            && self.setup.database == database
+            && removal.covers(&self.name, self.owner.as_deref())
     }
 
     fn entry(&self) -> Destination {
@@ -138,8 +146,8 @@ impl Process {
         self.unsent_where(&|it| it.setup.database == database && is_visible(it.owner.as_deref()))
     }
 
-    pub(super) fn has_retained(&self, name: &DocumentName) -> bool {
-        self.retained.borrow().iter().any(|it| it.name == *name)
+    pub(super) fn has_retained(&self, setup: &Setup, name: &DocumentName) -> bool {
+        (self.retained.borrow().iter()).any(|it| it.name == *name && it.is_for(setup))
     }
 
     fn drop_where(&self, is_dropped: &dyn Fn(&Retained) -> bool) {
@@ -166,13 +174,15 @@ impl Process {
         if removal.kind() == RemovalKind::Wipe {
             (self.switched_off.borrow_mut()).retain(|it| it.database != database);
         }
-        let is_removed = |it: &Retained| {
-            removal.kind() != RemovalKind::SetAside
-                && it.setup.database == database
-                && removal.covers(&it.name, it.owner.as_deref())
-        };
-        self.drop_where(&is_removed);
-        self.refused.borrow_mut().retain(|it| !is_removed(&it.1));
+        self.drop_where(&|it| it.is_removed(database, removal));
+        (self.refused.borrow_mut()).retain(|it| !it.1.is_removed(database, removal));
+    }
+
+    /// Drops the documents that a client has closed between the announcement of a removal and its reading of it. Other kept
+    /// documents may be newer than the removal, because a new client reads the whole removal log.
+    pub(super) fn remove_late(&self, database: &str, removal: &dyn Removal, mark: &Rc<()>) {
+        let mark = Rc::downgrade(mark);
+        self.drop_where(&|it| it.writer.ptr_eq(&mark) && it.is_removed(database, removal));
     }
 
     /// Keeps an encoded entry of refused work for the current user of a client, or with `None` drops it.
@@ -193,6 +203,7 @@ impl Process {
                 state: entry.into(),
                 is_unsent: false,
                 is_cached: false,
+                writer: Weak::new(),
             };
             all.push((id, kept));
         }
@@ -259,6 +270,9 @@ impl<S: Shell> Document<S> {
             state: content.encode_whole().into(),
             is_unsent,
             is_cached,
+            writer: (self.persistent.get())
+                .then(|| Rc::downgrade(&self.client.mark))
+                .unwrap_or_default(),
         });
         let sent = all.iter().filter(|it| !it.is_unsent);
         let mut total: usize = sent.map(|it| it.state.len()).sum();
