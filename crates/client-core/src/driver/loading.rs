@@ -31,6 +31,8 @@ pub(super) struct Answers {
     /// The number of checks of the connections that waits have started, and how many of them have ended.
     checks_started: Cell<u64>,
     checks_ended: Cell<u64>,
+    /// The first check that follows the answers to all documents that were closed before theirs arrived.
+    check_after_closes: Cell<u64>,
 }
 
 impl Answers {
@@ -38,6 +40,15 @@ impl Answers {
     pub(super) fn hear(&self) {
         self.heard.set(self.heard.get().wrapping_add(1));
         self.is_silent.set(false);
+    }
+
+    /// Records that a document closes while a relay's answer is on its way, which its next instance could take for its own.
+    pub(super) fn abandon(&self) {
+        self.check_after_closes.set(self.checks_started.get() + 1);
+    }
+
+    fn may_be_abandoned(&self) -> bool {
+        self.checks_ended.get() < self.check_after_closes.get()
     }
 }
 
@@ -127,7 +138,9 @@ impl<S: Shell> Document<S> {
     pub async fn download(&self, is_cancelled: &dyn Fn() -> bool) {
         let (client, name) = (&self.client, &self.name);
         // An answer to a request from before this call says nothing about the changes that are on their way.
-        let is_old = !self.is_just_opened.take() || client.node().is_synced(name);
+        let is_old = !self.is_just_opened.take()
+            || client.node().is_synced(name)
+            || client.answers.may_be_abandoned();
         let has_news = is_old.then(|| client.news());
         let step = || {
             if !self.is_open() || is_cancelled() {

@@ -21,7 +21,12 @@ impl<S: Shell> Driver<S> {
         name: DocumentName,
         handle: Option<S::Handle>,
     ) -> Result<Rc<S::Content>, S::Error> {
+        let workspace = (self.workspace_for(&name)).filter(|it| !it.has_ended());
         let (copy, failure) = self.find_copy(&name).await?;
+        // The document would otherwise download its content to a device whose user has just signed out.
+        if handle.is_some() && workspace.is_some_and(|it| it.is_wiped()) {
+            return Err(Error::Wiped.into());
+        }
         self.open_found(name, (copy, failure), handle)
     }
 
@@ -366,6 +371,9 @@ impl<S: Shell> Document<S> {
             return;
         }
         client.documents.borrow_mut().remove(&self.name);
+        if client.node().awaits_download(&self.name) {
+            client.answers.abandon();
+        }
         let closings = &client.storage.closings;
         closings.set(closings.get() + 1);
         if self.is_unread() {

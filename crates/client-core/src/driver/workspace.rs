@@ -56,6 +56,7 @@ pub struct Workspace<S: Shell> {
     pub user: RefCell<Owner>,
     persistent: Cell<bool>,
     has_ended: Cell<bool>,
+    is_wiped: Cell<bool>,
     has_read_listing: Cell<bool>,
     /// Whether the workspace started before it could read the storage, so that it learns of the local copies late.
     has_late_copies: Cell<bool>,
@@ -93,6 +94,7 @@ impl<S: Shell> Workspace<S> {
             user,
             persistent: Cell::new(false),
             has_ended: Cell::new(false),
+            is_wiped: Cell::new(false),
             has_read_listing: Cell::new(false),
             has_late_copies: Cell::new(false),
             staged: RefCell::new(Some(BTreeMap::new())),
@@ -150,6 +152,10 @@ impl<S: Shell> Workspace<S> {
 
     pub(super) fn has_ended(&self) -> bool {
         self.has_ended.get()
+    }
+
+    pub(super) fn is_wiped(&self) -> bool {
+        self.is_wiped.get()
     }
 
     /// Returns whether the workspace has been connected to storage.
@@ -356,6 +362,7 @@ impl<S: Shell> Workspace<S> {
 
     fn evict(&self, reason: Error<S::Error>) {
         self.has_ended.set(true);
+        self.is_wiped.set(matches!(reason, Error::Wiped));
         // The next user's workspace may start before this one has closed.
         self.configure(Vec::new());
         self.index.tell(WorkspaceEvent::Ended(reason.into()));
