@@ -356,7 +356,7 @@ impl<S: Shell> Document<S> {
                 }
             }
         }
-        let dots = first_dots(&refused.to, &version);
+        let mut dots = first_dots(&refused.to, &version);
         let is_lost = |it: &Dot| client.core().was_acknowledged(&self.name, *it);
         if is_automatic && dots.iter().any(is_lost) {
             return Err(refusal.error.into());
@@ -378,6 +378,11 @@ impl<S: Shell> Document<S> {
             if version.is_empty() {
                 extent = Extent::Unsent;
             }
+        }
+        if extent == Extent::Unsent {
+            // A sibling tab may be uploading a commit that does not depend on the refused one.
+            let others = first_dots(&self.content().version(), &version).into_iter();
+            dots.extend(others.filter(|it| !refused.to.contains(*it)));
         }
         if extent != Extent::Copy {
             version = self.withdraw(dots.clone(), resets).await?;
