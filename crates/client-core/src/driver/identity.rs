@@ -131,7 +131,11 @@ impl<S: Shell> Driver<S> {
     pub(super) async fn renew_lease(&self, wanted: Option<ReplicaId>) {
         let (shell, suspensions) = (self.shell(), self.lifetime.suspensions.get());
         let documents = self.documents();
-        let lease = shell.lease(wanted).await;
+        let lease = if shell.is_connected() {
+            shell.lease(wanted).await
+        } else {
+            Lease::for_session(self.random_id())
+        };
         let (replica, mut copies) = (lease.replica, Vec::new());
         for document in documents.iter().filter(|it| it.persistent.get()) {
             let owner = document.owner.borrow().clone();

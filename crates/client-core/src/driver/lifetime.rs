@@ -202,12 +202,10 @@ impl<S: Shell> Driver<S> {
         // The notices of other tabs have not reached this one.
         self.rescan_workspaces();
         self.set_lease(None);
-        if client.is_connected() {
-            self.spawn(async move {
-                let first = client.documents().into_iter().next();
-                let wanted = first.map(|it| it.salted(it.ids.borrow().current()));
-                client.renew_lease(wanted).await;
-            });
-        }
+        self.spawn(async move {
+            let first = client.documents().into_iter().next();
+            let wanted = first.map(|it| it.salted(it.ids.borrow().current()));
+            client.renew_lease(wanted).await;
+        });
     }
 }

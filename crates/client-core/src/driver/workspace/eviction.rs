@@ -15,7 +15,8 @@ use crate::driver::io::{Evictable, HostEvent, Record, Shell};
 const DELAY: Duration = Duration::from_secs(3);
 /// The pause after an attempt that has left the cache too large. No event tells of all that can free a copy.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
-/// A copy that has returned this often stays until it is used. Another tab keeps the document, and would download it without end.
+/// After this many attempts on a copy that keeps returning, ever fewer of the further ones count, unless it is used. Another tab keeps
+/// the document, and would download it without end.
 const REPEATS_MAX: u64 = 3;
 
 impl<S: Shell> Workspace<S> {
@@ -50,15 +51,20 @@ impl<S: Shell> Workspace<S> {
             let is_idle = client.is_at_rest(name)
                 && !(core.node().is_in_use(name) || core.is_held(name) || core.doubts(name));
             if is_idle && entry.listed_digest() == Some(entry.digest()) {
+                let attempts = self.rows.evictions.borrow().get(name).map_or(0, |it| *it);
                 copies.push(Evictable {
                     name: name.clone(),
                     digest: entry.digest(),
                     bytes: entry.bytes(),
-                    needs_use: self.rows.evictions.borrow().get(name) >= Some(&REPEATS_MAX),
+                    needs_use: attempts >= REPEATS_MAX && !attempts.is_power_of_two(),
                 });
             }
         }
         (bytes, copies)
+    }
+
+    fn count_attempt(&self, name: DocumentName) {
+        *self.rows.evictions.borrow_mut().entry(name).or_default() += 1;
     }
 
     pub(super) async fn evict_if_due(&self) {
@@ -89,6 +95,9 @@ impl<S: Shell> Workspace<S> {
         if bytes <= limit || copies.is_empty() {
             return;
         }
+        for copy in copies.iter().filter(|it| it.needs_use) {
+            self.count_attempt(copy.name.clone());
+        }
         // Each eviction stays in the removal log, so it makes room for more than the next document.
         let excess = bytes - (limit - limit / 4);
         // A later time is that of a clock which has been set back since.
@@ -103,7 +112,7 @@ impl<S: Shell> Workspace<S> {
             self.set_stored(&name, &driftwood_crdt::VersionVector::new());
             client.note_written(&name);
             client.on(HostEvent::EditedClosed(&name));
-            *self.rows.evictions.borrow_mut().entry(name).or_default() += 1;
+            self.count_attempt(name);
         }
         if evicted.has_more {
             self.plan_eviction();

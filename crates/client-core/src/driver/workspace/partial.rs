@@ -30,7 +30,7 @@ pub(super) struct Rows {
     kept: RefCell<BTreeSet<DocumentName>>,
     pub(super) is_filled: Cell<bool>,
     pub(super) eviction_due: Cell<Option<Time>>,
-    /// How often this workspace has evicted each document since it last kept it.
+    /// How often this workspace has evicted each document, or has put that off, since it last kept it.
     pub(super) evictions: RefCell<BTreeMap<DocumentName, u64>>,
 }
 
