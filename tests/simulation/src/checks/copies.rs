@@ -126,7 +126,8 @@ impl World {
                 .filter(|it| it.erased_place() == Some(place))
                 .collect();
             // An erasure also takes the earlier values of its place. The copies of a secret go once a writer has repaired them.
-            let is_later = erasures.iter().any(|it| !shown.version.contains(it.last));
+            let is_later = erasures.iter().any(|it| !shown.version.contains(it.last))
+                || !erasures.is_empty() && ledger.may_erase_copies(name, &shown.version, now);
             let is_copy = |letter| !erasures.is_empty() && ledger.is_copied(name, letter);
             let is_erased = |letter| erasures.iter().any(|it| it.removed.contains(&letter));
             let (shown, past) = (&shown.secrets[place], &past.secrets[place]);

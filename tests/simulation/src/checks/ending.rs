@@ -57,8 +57,15 @@ impl World {
             .into_iter()
             .partition(|it| refusal(it).is_some());
         self.settle_ms = self.now - healed_at;
+        let (blocked, stuck): (Vec<_>, _) =
+            stuck.into_iter().partition(|it| self.is_blocked_refill(it));
         for violation in stuck {
             self.report(violation);
+        }
+        if !blocked.is_empty() {
+            // Only the app can give such changes up, so the copies stay apart.
+            self.check_refused_work();
+            return self.check_rules();
         }
         if !refused.is_empty() {
             self.check_refusals(refused);
@@ -121,6 +128,21 @@ impl World {
             self.monitor.tally.folded_disks += usize::from(disk.has_buckets());
             self.monitor.tally.false_failures += disk.false_failures();
         }
+    }
+
+    /// Returns whether a rule refuses changes that the relay once held, and the device lists them as blocked.
+    fn is_blocked_refill(&self, violation: &Violation) -> bool {
+        let (Kind::NotUploaded(_, Some(ErrorCode::RULE_REFUSED)), Some((index, _)), Some(name)) =
+            (&violation.kind, violation.device, &violation.document)
+        else {
+            return false;
+        };
+        let (host, server) = (&self.devices[index].host, self.server_of(index));
+        let stored = host.disk.version(host.user, name);
+        let (holds, has_held) = (server.holds.of(name), server.has_held.of(name));
+        let is_lost =
+            |(replica, seq): (_, u64)| seq.min(has_held.get(replica)) > holds.get(replica);
+        stored.iter().any(is_lost) && host.disk.contents().is_blocked(host.user, name)
     }
 
     /// Waits until no work remains, or the time is up. Returns what remains.

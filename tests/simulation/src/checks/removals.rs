@@ -101,7 +101,10 @@ impl World {
         let copy = host.disk.copy(host.user, name);
         is_asked
             && host.right_to(name).is_none()
-            && copy.is_some_and(|it| !it.version.is_empty() && !it.acks.relay.is_empty())
+            && copy.is_some_and(|it| {
+                // A document without its key has acknowledgements of changes that it does not hold.
+                (it.version.iter()).any(|(replica, _)| it.acks.relay.get(replica) > 0)
+            })
     }
 
     /// Checks that no removed change is stored again, and that a signed-out app has stored nothing.

@@ -173,6 +173,8 @@ impl World {
             // A workspace lists a deleted document without downloading it.
             None if stored.is_empty() && was_deleted() => None,
             None if self.may_lack(index, name) => None,
+            // The tab has not heard that its sibling has begun a copy.
+            None if host.is_partial && known.as_ref().is_some_and(VersionVector::is_empty) => None,
             None => (host.setup.has_workspace && claims.contains(&(Claim::Synced, true)))
                 .then_some(&downloaded),
         };

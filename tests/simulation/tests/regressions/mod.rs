@@ -8,6 +8,7 @@ mod encryption;
 mod files;
 mod limits;
 mod listings;
+mod removals;
 mod storage;
 
 use driftwood_simulation::{Story, run};

@@ -585,3 +585,19 @@ fn download_ends_when_a_full_relay_takes_back_its_changes() {
         19. device 0 switches to the other user; wait 1991 ms",
     );
 }
+
+/// The relay answers the instance that was closed a moment ago.
+#[test]
+fn reopened_document_does_not_load_from_an_earlier_answer() {
+    check(
+        "seed 2015: a workspace for each user, tokens for 3600 s, expiry
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Browser, bob, relay 0, journal, narrow window
+        device 2: Browser, bob, relay 0, narrow window
+        31. note 0 gets a Visit { is_hasty: false, is_killed: true, lifetime_ms: 2651 } like device 1; wait 0 ms
+        32. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 1307 } like device 2; wait 0 ms
+        33. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 1995 } like device 1; wait 100 ms
+        0. device 1 erases a letter in note 0; wait 53 ms
+        1. device 1 writes in note 0; wait 0 ms",
+    );
+}

@@ -150,6 +150,13 @@ impl Contents {
         (left.map(|it| SetAside::decode(&it.work).expect("it was encoded here"))).collect()
     }
 
+    /// Returns whether the app finds a document's changes listed as blocked.
+    pub(crate) fn is_blocked(&self, user: User, name: &DocumentName) -> bool {
+        let rows = self.query(|view| set_aside::entries(view, user.owner()));
+        let mut own = rows.iter().filter(|it| it.0 == *name);
+        own.any(|it| Entry::decode(&it.1).is_ok_and(|it| it.id == BLOCKED))
+    }
+
     pub(crate) fn listings(&self) -> &[Listing] {
         self.listings.get_or_init(|| self.query(read_listings))
     }

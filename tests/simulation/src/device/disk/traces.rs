@@ -1,5 +1,6 @@
 //! Finds records in a drive's raw rows, including those that the storage layer no longer reads.
 
+use driftwood_client_core::storage::layout::JOURNALS;
 use driftwood_client_core::storage::record::{self, Kind};
 use driftwood_sync::DocumentName;
 
@@ -28,11 +29,13 @@ impl Disk {
         Some(key.text(0).to_owned())
     }
 
-    /// Returns the first part of the key of a row that is named after a document, such as its journal.
-    pub(crate) fn section_of(&self, name: &DocumentName, skips_refused: bool) -> Option<String> {
+    /// Returns the first part of the key of a row that is named after a document, such as its journal. A user's revocation keeps the
+    /// refused work, and the journal of a guest who has only opened the document.
+    pub(crate) fn section_of(&self, name: &DocumentName, is_revocation: bool) -> Option<String> {
         let memory = self.shared.drive.memory.borrow();
         let mut keys = memory.rows.keys().filter(|it| it.text(1) == name.as_str());
-        let key = keys.find(|it| !(skips_refused && it.text(0).starts_with("refused")))?;
+        let is_kept = |section: &str| section.starts_with("refused") || section == JOURNALS;
+        let key = keys.find(|it| !(is_revocation && is_kept(it.text(0))))?;
         Some(key.text(0).to_owned())
     }
 
