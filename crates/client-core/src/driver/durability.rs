@@ -7,7 +7,7 @@ use driftwood_crdt::VersionVector;
 use driftwood_crdt::ordered::BTreeSet;
 use driftwood_sync::{DocumentName, Level};
 
-use super::io::{Content as _, Event, Shell, Stage};
+use super::io::{Content as _, Decoded, Event, Shell, Stage, StoredCopy};
 use super::{Document, Driver, Lease, Removal};
 use crate::client::Core;
 
@@ -257,28 +257,38 @@ impl<S: Shell> Document<S> {
         let Ok(decoded) = client.decode(replica, std::mem::take(&mut copy.records)) else {
             return false;
         };
-        let is_merged = self.is_open() && self.content().merge_decoded(decoded.content).is_ok();
-        if is_merged {
-            if !decoded.version.is_empty() {
-                self.has_metadata.set(true);
-            }
-            if copy.metadata.is_some() {
-                let acks = &copy.acks();
-                client.core_mut().adopt_acks_if_purged(&self.name, acks);
-                if !copy.outbox.is_empty() {
-                    self.follow_withdrawal(acks, &decoded.version);
-                }
-            }
-            if copy.is_received() {
-                client.core_mut().note_relayed(&self.name, &decoded.version);
-            } else {
-                self.inherit_outbox(copy.outbox);
-                self.mark_stored_unsent(&decoded.version);
-            }
-            self.store_acks();
-            client.flushed(&self.name, &decoded.version);
+        self.merge_copy(copy, decoded)
+    }
+
+    /// Merges a stored copy, and takes over its unsent changes. Returns whether it did.
+    pub(super) fn merge_copy(
+        &self,
+        copy: StoredCopy<S::Records>,
+        decoded: Decoded<S::Decoded>,
+    ) -> bool {
+        let client = &self.client;
+        if !self.is_open() || self.content().merge_decoded(decoded.content).is_err() {
+            return false;
         }
-        is_merged
+        if !decoded.version.is_empty() {
+            self.has_metadata.set(true);
+        }
+        if copy.metadata.is_some() {
+            let acks = &copy.acks();
+            client.core_mut().adopt_acks_if_purged(&self.name, acks);
+            if !copy.outbox.is_empty() {
+                self.follow_withdrawal(acks, &decoded.version);
+            }
+        }
+        if copy.is_received() {
+            client.core_mut().note_relayed(&self.name, &decoded.version);
+        } else {
+            self.inherit_outbox(copy.outbox);
+            self.mark_stored_unsent(&decoded.version);
+        }
+        self.store_acks();
+        client.flushed(&self.name, &decoded.version);
+        true
     }
 
     /// Waits until the document is stored, if the client has storage.

@@ -139,14 +139,14 @@ impl<S: Shell> Driver<S> {
         let (replica, mut copies) = (lease.replica, Vec::new());
         for document in documents.iter().filter(|it| it.persistent.get()) {
             let owner = document.owner.borrow().clone();
-            let Ok(copy) = shell.read(&document.name, owner).await else {
+            let Ok(mut copy) = shell.read(&document.name, owner).await else {
                 continue;
             };
             // The document may have been deleted and recreated with another salt.
-            let salt = copy.metadata.map_or_else(|| shell.random(), |it| it.1);
-            match shell.decode(salted(replica, salt), copy.records) {
+            let salt = (copy.metadata.as_ref()).map_or_else(|| shell.random(), |it| it.1);
+            match shell.decode(salted(replica, salt), std::mem::take(&mut copy.records)) {
                 // A damaged record may hold changes under the leased ID.
-                Ok(decoded) if !decoded.is_damaged => copies.push((document, salt, decoded)),
+                Ok(decoded) if !decoded.is_damaged => copies.push((document, salt, copy, decoded)),
                 _ => {}
             }
         }
@@ -156,9 +156,8 @@ impl<S: Shell> Driver<S> {
         let mut stale = self.documents();
         stale.retain(|document| !document.ids.borrow().is_private());
         self.set_lease(Some(lease));
-        for (document, salt, decoded) in copies {
-            if document.is_open() && document.merge_decoded(decoded.content).is_ok() {
-                self.flushed(&document.name, &decoded.version);
+        for (document, salt, copy, decoded) in copies {
+            if document.merge_copy(copy, decoded) {
                 document.ids.borrow_mut().set_salt(salt);
                 document.ids.borrow_mut().use_lease(replica);
                 document.announce();
