@@ -285,7 +285,7 @@ pub(crate) fn replay(
     }
     let commits = deltas.iter().map(|it| it.encode().into()).collect();
     let work = replay
-        .take_skipped(&doc)
+        .take_skipped_with_copy(&doc, old)
         .unwrap_or_else(|| SetAside::of_copy(&doc, doc.version()));
     Rebuilt {
         replay,

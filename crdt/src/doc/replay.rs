@@ -162,7 +162,12 @@ impl Replay {
     /// Takes the commits that were skipped since the last call. `doc` is the document after the replay. O(document) if there
     /// are any.
     pub fn take_skipped(&mut self, doc: &Doc) -> Option<SetAside> {
-        std::mem::take(&mut self.work).set_aside(doc)
+        std::mem::take(&mut self.work).set_aside(doc, None)
+    }
+
+    /// Like [`Self::take_skipped`]. The old copy supplies the tombstones that `doc` has dropped, without which an insertion may lose its container.
+    pub fn take_skipped_with_copy(&mut self, doc: &Doc, old: &Doc) -> Option<SetAside> {
+        std::mem::take(&mut self.work).set_aside(doc, Some(old))
     }
 
     /// Renumbers the skipped commits for a later replay. Call it before [`Self::take_skipped`] with that replay's document.
@@ -337,17 +342,9 @@ impl Replay {
         if let Some(doc) = doc.filter(|_| !is_present) {
             match doc.merge_with_effects(&delta, EventLog::silent()) {
                 Ok(_) => {}
-                Err(MergeError::MissingAnchors { mut anchors }) => {
-                    let (old, before) = (old?, doc.version().clone());
-                    anchors.extend(delta.anchors());
-                    anchors.retain(|&it| before.contains(it));
-                    let (mut tombstones, from) = (Delta::empty(), old.version());
-                    let nothing = Interval {
-                        from,
-                        to: &tombstones.to,
-                    };
-                    tombstones.items = old.inner.store().collect_with(nothing, &anchors);
-                    doc.restore_tombstones(&tombstones).ok()?;
+                Err(MergeError::MissingAnchors { anchors }) => {
+                    let before = doc.version().clone();
+                    let anchors = restore_anchors(doc, old?, &delta, anchors)?;
                     doc.merge_with_effects(&delta, EventLog::silent()).ok()?;
                     delta = doc.delta_with_anchors(&before, &anchors);
                 }
@@ -385,4 +382,24 @@ impl Replay {
         }
         self.work.push(delta, &gone);
     }
+}
+
+/// Takes from the old copy the tombstones that a delta needs, including the `missing` ones. Returns their dots.
+pub(super) fn restore_anchors(
+    doc: &mut Doc,
+    old: &Doc,
+    delta: &Delta,
+    missing: Vec<Dot>,
+) -> Option<Vec<Dot>> {
+    let mut anchors = missing;
+    anchors.extend(delta.anchors());
+    anchors.retain(|&it| doc.version().contains(it));
+    let (mut tombstones, from) = (Delta::empty(), old.version());
+    let nothing = Interval {
+        from,
+        to: &tombstones.to,
+    };
+    tombstones.items = old.inner.store().collect_with(nothing, &anchors);
+    doc.restore_tombstones(&tombstones).ok()?;
+    Some(anchors)
 }

@@ -4,7 +4,7 @@ use super::{SetAside, listing, step};
 use crate::causal::DotStore as _;
 use crate::container::{Body, BodyPayload, CellRef, TableEntry};
 use crate::doc::Doc;
-use crate::doc::replay::{Filling, Renumbering, edit_cells};
+use crate::doc::replay::{Filling, Renumbering, edit_cells, restore_anchors};
 use crate::limits::SEQ_MAX;
 use crate::model::{DotRun, DotSet, Kind, MergeError, Minute, PathSegment, Side, VersionVector};
 use crate::replica::Delta;
@@ -15,8 +15,8 @@ use crate::util::ordered;
 /// The root under which an insertion is listed if it names no container and its neighbour is unknown.
 pub(super) const UNPLACED: &str = "driftwood:unplaced";
 
-/// A merge can miss the neighbour that names the container, and then the other anchors.
-const MERGES_MAX: usize = 3;
+/// A merge can miss what the old copy has, then the neighbour that names the container, and then the other anchors.
+const MERGES_MAX: usize = 4;
 
 #[derive(Clone, Default, Debug)]
 pub(in crate::doc) struct SkippedWork {
@@ -66,13 +66,13 @@ impl SkippedWork {
         (self.removed, self.erased) = (numbers.set(&self.removed), numbers.set(&self.erased));
     }
 
-    pub(in crate::doc) fn set_aside(mut self, doc: &Doc) -> Option<SetAside> {
+    pub(in crate::doc) fn set_aside(mut self, doc: &Doc, old: Option<&Doc>) -> Option<SetAside> {
         self.commits.first()?;
         let (mut overlay, mut to) = (doc.clone(), VersionVector::new());
         overlay.keep_tombstones(true);
         for commit in self.commits {
             to.merge(&commit.to);
-            add_content(&mut overlay, commit);
+            add_content(&mut overlay, commit, old);
         }
         let state = doc.inner.store();
         let removed = state.alive(&self.removed);
@@ -108,7 +108,7 @@ impl SkippedWork {
 }
 
 /// Merges the content of a skipped commit, whatever it depends on, without its removals.
-fn add_content(overlay: &mut Doc, mut commit: Delta) {
+fn add_content(overlay: &mut Doc, mut commit: Delta, mut old: Option<&Doc>) {
     let removals = std::mem::take(&mut commit.removals);
     overlay.inner.store_mut().learn_links(&removals, &commit.to);
     for _ in 0..MERGES_MAX {
@@ -121,6 +121,10 @@ fn add_content(overlay: &mut Doc, mut commit: Delta) {
         let Err(MergeError::MissingAnchors { anchors }) = merged else {
             return;
         };
+        if let Some(old) = old.take() {
+            restore_anchors(overlay, old, &commit, anchors);
+            continue;
+        }
         let mut known = VersionVector::new();
         for it in &anchors {
             known.advance(it.replica, it.seq);

@@ -171,7 +171,7 @@ impl Story {
         );
         #[cfg(debug_assertions)]
         doc.assert_invariants();
-        self.aside.extend(replay.take_skipped(&doc));
+        self.aside.extend(replay.take_skipped_with_copy(&doc, &old));
         writer.log.clone_from(&writer.unsent);
         writer.user.doc = doc;
     }
