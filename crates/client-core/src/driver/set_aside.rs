@@ -383,6 +383,9 @@ impl<S: Shell> Document<S> {
             // A sibling tab may be uploading a commit that does not depend on the refused one.
             let others = first_dots(&self.content().version(), &version).into_iter();
             dots.extend(others.filter(|it| !refused.to.contains(*it)));
+            if is_automatic && dots.iter().any(is_lost) {
+                return Err(refusal.error.into());
+            }
         }
         if extent != Extent::Copy {
             version = self.withdraw(dots.clone(), resets).await?;
