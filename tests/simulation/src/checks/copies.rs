@@ -206,7 +206,11 @@ impl World {
                 owner
             };
             let prefix = self.monitor.notebooks[user as usize].prefix;
-            let is_foreign = |(replica, seq)| !ledger.is_author(name, Dot::new(replica, seq), user);
+            let is_foreign = |(replica, seq)| {
+                // Any user can write the same marker under a shared ID.
+                !deletion::only_changes_state(&[(replica, seq)].into_iter().collect())
+                    && !ledger.is_author(name, Dot::new(replica, seq), user)
+            };
             !version.is_empty() && !name.as_str().starts_with(prefix)
                 || version.difference(&self.published(name)).any(is_foreign)
         });

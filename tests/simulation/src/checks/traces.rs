@@ -84,7 +84,7 @@ impl World {
         &mut self,
         index: usize,
         name: &DocumentName,
-        is_revocation: bool,
+        revoked: Option<User>,
     ) {
         let disk = &self.devices[index].host.disk;
         if disk.contents().copies.keys().any(|it| it.1 == *name) {
@@ -93,7 +93,7 @@ impl World {
         let records = disk.past_records(name);
         let mut own = records.iter().filter(|it| !disk.is_shared_record(name, it));
         let section = own.find_map(|it| disk.section_with(it));
-        if let Some(section) = section.or_else(|| disk.section_of(name, is_revocation)) {
+        if let Some(section) = section.or_else(|| disk.section_of(name, revoked)) {
             self.report_on(Kind::RemovedCopyStays(section), index, name);
         }
     }

@@ -102,3 +102,44 @@ fn commit_that_a_sibling_uploads_is_not_listed_as_refused() {
         20. device 1 opens note 0; wait 551 ms",
     );
 }
+
+/// The page merges its sibling's unsent edit while it renews its lease, and must not take that edit for a download.
+#[test]
+fn revocation_keeps_the_edit_that_a_resumed_page_has_merged() {
+    check(
+        "seed 6640: a shared workspace, tokens for 40 s, quota Bytes(2388)
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Native, ann, relay 0, workspace, narrow window
+        device 2: Browser, ann, relay 0, narrow window
+        device 3: Browser, ann, relay 0, workspace, narrow window, tab of device 0
+        49. ann's right becomes None; wait 0 ms
+        8. device 1 writes 1500 bytes in note 3; wait 19 ms
+        59. device 0 opens note 0; wait 50 ms
+        61. device 0 has its page cached for 5789 ms; wait 0 ms
+        12. device 3 writes 1500 bytes in note 0; wait 298 ms",
+    );
+}
+
+/// The relay's state lacks the first commit's anchor, which the second commit needs to find its place.
+#[test]
+fn refused_work_beside_a_dropped_tombstone_is_listed_whole() {
+    check(
+        "seed 5871: a workspace for each user, tokens for 3600 s, rules
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Browser, ann, relay 0, journal
+        device 2: Native, ann, relay 0
+        device 3: Browser, ann, relay 0, narrow window, tab of device 0
+        8. device 3 writes in note 0; wait 300 ms
+        9. device 0 writes in note 0; wait 300 ms
+        10. device 1 opens note 0; wait 1000 ms
+        11. device 1 is offline for 777600000 ms; wait 0 ms
+        12. device 3 erases a letter in note 0; wait 300 ms
+        13. device 3 erases a letter in note 0; wait 300 ms
+        21. device 1 writes in note 0; wait 1000 ms
+        57. device 3 writes in note 0; wait 0 ms
+        58. device 3 writes in note 0; wait 40 ms
+        59. device 0 writes in note 0; wait 0 ms
+        16. eight days pass; wait 0 ms
+        17. device 1 writes 8 bytes in note 0; wait 0 ms",
+    );
+}

@@ -1,10 +1,10 @@
 //! Finds records in a drive's raw rows, including those that the storage layer no longer reads.
 
-use driftwood_client_core::storage::layout::JOURNALS;
 use driftwood_client_core::storage::record::{self, Kind};
 use driftwood_sync::DocumentName;
 
 use super::Disk;
+use crate::story::User;
 
 impl Disk {
     /// Returns every record that any copy of a document has had, oldest first.
@@ -29,14 +29,19 @@ impl Disk {
         Some(key.text(0).to_owned())
     }
 
-    /// Returns the first part of the key of a row that is named after a document, such as its journal. A user's revocation keeps the
-    /// refused work, and the journal of a guest who has only opened the document.
-    pub(crate) fn section_of(&self, name: &DocumentName, is_revocation: bool) -> Option<String> {
+    /// Returns the first part of the key of a row that is named after a document, such as its journal. After the revocation of a
+    /// user's copy, only that user's rows count, apart from the refused work.
+    pub(crate) fn section_of(&self, name: &DocumentName, revoked: Option<User>) -> Option<String> {
         let memory = self.shared.drive.memory.borrow();
-        let mut keys = memory.rows.keys().filter(|it| it.text(1) == name.as_str());
-        let is_kept = |section: &str| section.starts_with("refused") || section == JOURNALS;
-        let key = keys.find(|it| !(is_revocation && is_kept(it.text(0))))?;
-        Some(key.text(0).to_owned())
+        let keys = memory.rows.keys().filter(|it| it.text(1) == name.as_str());
+        let is_own = |section: &str, user: User| {
+            section.split_once('@').map(|it| it.1) == user.owner()
+                && !section.starts_with("refused")
+        };
+        let section = keys
+            .map(|it| it.text(0))
+            .find(|it| revoked.is_none_or(|user| is_own(it, user)));
+        section.map(str::to_owned)
     }
 
     pub(crate) fn has_buckets(&self) -> bool {
