@@ -108,7 +108,10 @@ impl<S: Shell> Driver<S> {
         match event {
             StorageEvent::Flushed(versions) => {
                 for (name, version) in versions {
-                    self.flushed(&name, &version);
+                    // Such a document has written nothing, so this may be the previous user's copy.
+                    if !self.document(&name).is_some_and(|it| it.is_unread()) {
+                        self.flushed(&name, &version);
+                    }
                 }
             }
             StorageEvent::Failed(error) => self.on_write_failure(&error),

@@ -146,7 +146,10 @@ impl<S: Shell> Driver<S> {
             let salt = (copy.metadata.as_ref()).map_or_else(|| shell.random(), |it| it.1);
             match shell.decode(salted(replica, salt), std::mem::take(&mut copy.records)) {
                 // A damaged record may hold changes under the leased ID.
-                Ok(decoded) if !decoded.is_damaged => copies.push((document, salt, copy, decoded)),
+                Ok(decoded) if !decoded.is_damaged => {
+                    let resets = document.refusals.resets.get();
+                    copies.push((document, resets, salt, copy, decoded));
+                }
                 _ => {}
             }
         }
@@ -156,8 +159,9 @@ impl<S: Shell> Driver<S> {
         let mut stale = self.documents();
         stale.retain(|document| !document.ids.borrow().is_private());
         self.set_lease(Some(lease));
-        for (document, salt, copy, decoded) in copies {
-            if document.merge_copy(copy, decoded) {
+        for (document, resets, salt, copy, decoded) in copies {
+            // A later read may have applied a replacement of this copy.
+            if document.refusals.resets.get() == resets && document.merge_copy(copy, decoded) {
                 document.ids.borrow_mut().set_salt(salt);
                 document.ids.borrow_mut().use_lease(replica);
                 document.announce();
