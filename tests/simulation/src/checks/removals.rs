@@ -63,7 +63,7 @@ impl World {
                 if (self.devices[index].host.disk.copy(user, name)).is_some() {
                     self.report_on(Kind::RemovedCopyStays("its head".to_owned()), index, name);
                 }
-                self.check_removed_rows(index, name, None);
+                self.check_removed_rows(index, (user, name), false);
                 self.monitor.forget_purge(index, user, name);
                 self.monitor.forget_letters(index, name);
                 for device in self.monitor.tabs(index) {
@@ -85,7 +85,7 @@ impl World {
         if !self.monitor.has_lost_access.contains(&user) {
             self.report_on(Kind::RevokedWithoutCause, index, name);
         }
-        self.check_removed_rows(index, name, Some(user));
+        self.check_removed_rows(index, (user, name), true);
         self.monitor.forget_purge(index, user, name);
         for tab in self.monitor.tabs(index) {
             self.monitor.revoked.insert((tab, user, name.clone()));

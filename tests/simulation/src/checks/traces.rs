@@ -83,8 +83,8 @@ impl World {
     pub(super) fn check_removed_rows(
         &mut self,
         index: usize,
-        name: &DocumentName,
-        revoked: Option<User>,
+        (user, name): (User, &DocumentName),
+        is_revocation: bool,
     ) {
         let disk = &self.devices[index].host.disk;
         if disk.contents().copies.keys().any(|it| it.1 == *name) {
@@ -93,7 +93,7 @@ impl World {
         let records = disk.past_records(name);
         let mut own = records.iter().filter(|it| !disk.is_shared_record(name, it));
         let section = own.find_map(|it| disk.section_with(it));
-        if let Some(section) = section.or_else(|| disk.section_of(name, revoked)) {
+        if let Some(section) = section.or_else(|| disk.section_of(name, user, is_revocation)) {
             self.report_on(Kind::RemovedCopyStays(section), index, name);
         }
     }

@@ -143,3 +143,38 @@ fn refused_work_beside_a_dropped_tombstone_is_listed_whole() {
         17. device 1 writes 8 bytes in note 0; wait 0 ms",
     );
 }
+
+/// The page reads its documents in turn, and the second read applies the replacement of the first copy.
+#[test]
+fn resumed_page_does_not_merge_a_copy_that_was_replaced() {
+    check(
+        "seed 8896: a workspace for each user, tokens for 3600 s, rules
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Browser, ann, relay 0, workspace, narrow window
+        device 2: Native, ann, relay 0, workspace, narrow window
+        device 3: Browser, ann, relay 0, workspace, narrow window, tab of device 0
+        35. device 3 writes 8 bytes in note 0; wait 100 ms
+        36. device 0 writes in note 0; wait 10 ms
+        38. device 0 writes in note 0; wait 10 ms
+        11. device 3 opens note 1; wait 0 ms
+        13. device 1 writes 8 bytes in note 0; wait 217 ms
+        14. device 1 writes in note 0; wait 171 ms
+        18. device 1 writes in note 0; wait 163 ms
+        23. device 1 writes in note 0; wait 158 ms
+        24. device 1 writes in note 0; wait 54 ms
+        25. device 1 writes 8 bytes in note 0; wait 114 ms
+        26. device 1 is offline for 372 ms; wait 100 ms
+        27. device 1 writes in note 0; wait 279 ms
+        0. device 2 writes in note 1; wait 47 ms
+        49. device 3 opens note 0; wait 40 ms
+        50. device 0 opens note 0; wait 10 ms
+        51. device 3 is offline for 84 ms; wait 19 ms
+        52. device 3 writes in note 0; wait 100 ms
+        53. device 3 writes in note 0; wait 100 ms
+        54. device 0 writes 8 bytes in note 0; wait 10 ms
+        55. device 3 writes 8 bytes in note 0; wait 100 ms
+        56. device 3 writes in note 0; wait 0 ms
+        57. device 3 has its page cached for 1000 ms; wait 98 ms
+        58. device 3 writes 8 bytes in note 0; wait 100 ms",
+    );
+}

@@ -601,3 +601,20 @@ fn reopened_document_does_not_load_from_an_earlier_answer() {
         1. device 1 writes in note 0; wait 0 ms",
     );
 }
+
+/// That write succeeds while the next user's document of the same name is still in memory.
+#[test]
+fn write_of_the_previous_user_saves_nothing_for_the_next() {
+    check(
+        "seed 7987: a shared workspace, tokens for 3600 s, encrypted
+        device 0: Native, ann, relay 0, workspace
+        device 1: Browser, bob, relay 0, workspace, journal, narrow window
+        22. device 1 opens note 0; wait 0 ms
+        4. device 1 has a failing disk for 60000 ms; wait 8 ms
+        19. device 0 writes in note 0; wait 0 ms
+        8. device 0 discards note 1; wait 197 ms
+        9. device 1 switches to the other user; wait 19 ms
+        32. device 1 opens note 0; wait 60 ms
+        33. device 1 writes secret 2 with 0 bytes in note 0; wait 600 ms",
+    );
+}

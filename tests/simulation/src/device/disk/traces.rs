@@ -29,19 +29,23 @@ impl Disk {
         Some(key.text(0).to_owned())
     }
 
-    /// Returns the first part of the key of a row that is named after a document, such as its journal. After the revocation of a
-    /// user's copy, only that user's rows count, apart from the refused work.
-    pub(crate) fn section_of(&self, name: &DocumentName, revoked: Option<User>) -> Option<String> {
+    /// Returns the first part of the key of a user's row that is named after a document, such as its journal. A revocation keeps the
+    /// refused work and the guest's rows.
+    pub(crate) fn section_of(
+        &self,
+        name: &DocumentName,
+        user: User,
+        is_revocation: bool,
+    ) -> Option<String> {
         let memory = self.shared.drive.memory.borrow();
         let keys = memory.rows.keys().filter(|it| it.text(1) == name.as_str());
-        let is_own = |section: &str, user: User| {
-            section.split_once('@').map(|it| it.1) == user.owner()
-                && !section.starts_with("refused")
+        let is_due = |section: &&str| match section.split_once('@') {
+            Some((kind, owner)) => {
+                Some(owner) == user.owner() && !(is_revocation && kind == "refused")
+            }
+            None => !is_revocation,
         };
-        let section = keys
-            .map(|it| it.text(0))
-            .find(|it| revoked.is_none_or(|user| is_own(it, user)));
-        section.map(str::to_owned)
+        keys.map(|it| it.text(0)).find(is_due).map(str::to_owned)
     }
 
     pub(crate) fn has_buckets(&self) -> bool {
