@@ -270,9 +270,11 @@ impl<S: Shell> Document<S> {
             state: content.encode_whole().into(),
             is_unsent,
             is_cached,
-            writer: (self.persistent.get())
-                .then(|| Rc::downgrade(&self.client.mark))
-                .unwrap_or_default(),
+            writer: if self.persistent.get() {
+                Rc::downgrade(&self.client.mark)
+            } else {
+                Weak::new()
+            },
         });
         let sent = all.iter().filter(|it| !it.is_unsent);
         let mut total: usize = sent.map(|it| it.state.len()).sum();
