@@ -154,6 +154,11 @@ impl Process {
         self.retained.borrow_mut().retain(|it| !is_dropped(it));
     }
 
+    /// Drops some of the kept documents that have no unsent changes.
+    pub(super) fn drop_sent(&self, setup: &Setup, selects: &dyn Fn(&DocumentName) -> bool) {
+        self.drop_where(&|it| !it.is_unsent && it.is_for(setup) && selects(&it.name));
+    }
+
     /// Drops the documents that were kept only until their failed writes succeeded. With a relay, they stay until their upload.
     pub(super) fn on_written(&self, setup: &Setup, names: &BTreeSet<DocumentName>) {
         if setup.relays.is_empty() {

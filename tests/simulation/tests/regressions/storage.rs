@@ -618,3 +618,20 @@ fn write_of_the_previous_user_saves_nothing_for_the_next() {
         33. device 1 writes secret 2 with 0 bytes in note 0; wait 600 ms",
     );
 }
+
+/// The note is written before its download while the disk fails, so the page keeps it in memory to spare a replica ID.
+#[test]
+fn copy_that_is_also_kept_in_memory_is_evicted() {
+    check(
+        "seed 383: a shared workspace, tokens for 3600 s, partial sync, 2 linked relays
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Native, ann, relay 1, narrow window
+        9. device 0 has a failing disk for 60000 ms; wait 92 ms
+        36. device 0 loses power for 0 ms; wait 2 ms
+        23. device 0 updates all up to note 1; wait 201 ms
+        16. device 0 updates all up to note 1; wait 6 ms
+        21. device 0 writes in note 0; wait 9 ms
+        22. device 0 has a full disk for 60000 ms; wait 41 ms
+        26. device 0 closes note 1; wait 3010 ms",
+    );
+}

@@ -88,6 +88,9 @@ impl<S: Shell> Workspace<S> {
             return client.wake_workspaces_at(client.now() + RETRY_DELAY);
         }
         due.take();
+        // What stays in memory only to spare a replica ID must not hold its copy on the disk.
+        let is_cached = |name: &DocumentName| self.covers(name) && self.only_caches(name);
+        (client.process).drop_sent(&client.setup.borrow(), &is_cached);
         let (bytes, copies) = self.cached();
         if bytes > limit {
             self.plan_eviction_in(RETRY_DELAY);
