@@ -455,6 +455,11 @@ async fn purge(
         let name = document(&name)?;
         let _charge = state.api.charge(&caller, 0)?;
         caller.require(&state, &name, Right::Admin).await?;
+        // A purge also erases edits that this relay has not seen, so no version can guard it.
+        if headers.contains_key(header::IF_MATCH) || headers.contains_key(header::IF_NONE_MATCH) {
+            let why = "a purge cannot be conditional; remove `If-Match` and `If-None-Match`";
+            return Err(Problem::Bad(why.into()));
+        }
         let purge = state.handle.purge(name, Some(Lift(false)), PURGE_TIME_MAX);
         let purge = purge.await.flatten().ok_or(Problem::Busy)?;
         let mut answer = json_response(&purge.to_json(), None);

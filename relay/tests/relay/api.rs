@@ -526,6 +526,20 @@ async fn unknown_routes_return_404_and_wrong_methods_405() {
 }
 
 #[tokio::test]
+async fn a_conditional_purge_is_refused_and_keeps_the_document() {
+    let relay = Relay::start(Arc::new(MemoryStore::new())).await;
+    let stale = post(&relay, "trip", &[], insert("boots")).await.tag;
+    post(&relay, "trip", &[], insert("more ")).await;
+    for condition in [&format!("If-Match: {stale}"), "If-None-Match: *"] {
+        let answer = ask(&relay, "DELETE", &path("trip"), &[condition], "").await;
+        assert_eq!(answer.status, 400, "{condition}");
+    }
+    let kept = get(&relay, "trip", &[]).await;
+    assert_eq!(kept.body, json!({ "body": "more boots" }));
+    relay.stop().await.expect("a clean shutdown");
+}
+
+#[tokio::test]
 async fn if_match_wildcard_requires_an_existing_document() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     for (seen, status) in [
