@@ -6,6 +6,8 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 
+use crate::markdown::encoding::note_text;
+
 /// A file in gitignore syntax, at the top of the folder.
 pub(crate) const IGNORE_FILE: &str = ".driftwoodignore";
 
@@ -23,10 +25,7 @@ impl IgnoreRules {
             result => result.with_context(context)?,
         };
         let mut builder = GitignoreBuilder::new(".");
-        for line in driftwood_client::text::decode(&bytes)
-            .with_context(context)?
-            .split(['\n', '\r'])
-        {
+        for line in note_text(&bytes).with_context(context)?.split(['\n', '\r']) {
             builder.add_line(None, line).with_context(context)?;
         }
         Ok(Self(Some(builder.build().with_context(context)?)))
@@ -70,6 +69,16 @@ mod tests {
             let excluded = ["drafts/a.md", "a.mov", "intro.mov"].map(|it| rules.excludes(it));
             assert_eq!(excluded, [true, true, false], "{ending:?}");
         }
+        Ok(())
+    }
+
+    #[test]
+    fn rules_apply_in_utf_16_without_a_byte_order_mark() -> Result<()> {
+        let folder = tempfile::tempdir()?;
+        let units = "private.md\r\n".encode_utf16();
+        let bytes: Vec<u8> = units.flat_map(u16::to_le_bytes).collect();
+        std::fs::write(folder.path().join(IGNORE_FILE), bytes)?;
+        assert!(IgnoreRules::read(folder.path())?.excludes("private.md"));
         Ok(())
     }
 }
