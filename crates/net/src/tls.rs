@@ -83,7 +83,8 @@ pub fn outbound_config<'a>(
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let wrong = |error| TlsError::new(path, format!("invalid PEM certificate: {error}"));
-    let text = read_pem(path)?;
+    // In a bundle joined from several files, a byte order mark would hide the certificate after it.
+    let text = read_pem(path)?.replace('\u{feff}', "");
     let found = CertificateDer::pem_slice_iter(text.as_bytes());
     let found: Vec<_> = found.collect::<Result<_, _>>().map_err(wrong)?;
     if found.is_empty() {
@@ -360,5 +361,21 @@ impl Trust {
 impl fmt::Debug for Trust {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Trust")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bundle_of_files_with_byte_order_marks_has_every_certificate() {
+        let files = ["a.example", "b.example"].map(|name| {
+            let made = rcgen::generate_simple_self_signed([name.to_owned()]);
+            format!("\u{feff}{}", made.expect("a certificate").cert.pem())
+        });
+        let bundle = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&bundle, files.concat()).expect("written");
+        assert_eq!(certificates(bundle.path()).expect("valid").len(), 2);
     }
 }
