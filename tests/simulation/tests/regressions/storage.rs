@@ -619,7 +619,7 @@ fn write_of_the_previous_user_saves_nothing_for_the_next() {
     );
 }
 
-/// The note is written before its download while the disk fails, so the page keeps it in memory to spare a replica ID.
+/// The note is written before its download while the disk fails, so the page keeps it in memory to reuse its replica ID.
 #[test]
 fn copy_that_is_also_kept_in_memory_is_evicted() {
     check(

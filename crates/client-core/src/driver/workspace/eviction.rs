@@ -88,7 +88,7 @@ impl<S: Shell> Workspace<S> {
             return client.wake_workspaces_at(client.now() + RETRY_DELAY);
         }
         due.take();
-        // What stays in memory only to spare a replica ID must not hold its copy on the disk.
+        // A document in memory blocks the eviction of its copy. Dropping it costs at most one more replica ID.
         let is_cached = |name: &DocumentName| self.covers(name) && self.only_caches(name);
         (client.process).drop_sent(&client.setup.borrow(), &is_cached);
         let (bytes, copies) = self.cached();
