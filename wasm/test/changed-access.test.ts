@@ -205,7 +205,8 @@ test("an expired token, a guest and one denial among two relays remove nothing",
   unreachable.goDown();
   const { token: _, ...guest } = options;
   const ways: OpenOptions[] = [
-    { token: tokenOf("ben", "write", { exp: 1 }) },
+    // With the first token's grants it could join that token's closing connection, which a server refuses.
+    { token: tokenOf("ben", "admin", { exp: 1 }) },
     {},
     { token: WITHOUT_ACCESS, relay: [relay.url, unreachable.url] },
   ];

@@ -1,3 +1,4 @@
+import { setImmediate } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 
 import { open, unsent, wipe, workspace } from "driftwood-sync";
@@ -45,7 +46,7 @@ async function photoOn(name, options) {
 function inspected(storage, inspect) {
   const checked = (run) => async (reader) => {
     const changes = await run(reader);
-    if (changes.size > 0) inspect([...changes.keys()].join("\n"), changes);
+    if (changes.size > 0) await inspect([...changes.keys()].join("\n"), changes);
     return changes;
   };
   const connect = async (namespace) => {
@@ -148,6 +149,31 @@ test("edits reach the relay from a folder without any room, and their replica ID
   });
   await released(folder);
   expect(await visit("full", online({ storage }), (doc) => doc.replica)).not.toBe(replica);
+});
+
+test("a disk that fills up after a relay has lost its data fails no wait for that relay", async () => {
+  const [checked, filled] = [Promise.withResolvers(), Promise.withResolvers()];
+  let isEmptied = false;
+  const storage = inspected(newStorage(), async (_, changes) => {
+    if (!isEmptied || ![...changes].some(([key, value]) => key.includes("att-lost") && !value)) return;
+    checked.resolve();
+    await filled.promise;
+    throw Object.assign(new Error("no space left"), { code: "STORAGE_FULL" });
+  });
+  const target = { port: relay.port };
+  const proxy = await proxyTo(target);
+  await visit("filling", online({ storage, relay: proxy.url }), async (doc) => {
+    await write("1")(doc).saved("relay");
+    target.port = (await historyRelay()).port;
+    isEmptied = true;
+    proxy.goDown();
+    proxy.isDown = false;
+    await checked.promise;
+    const saved = write("2")(doc).saved("relay");
+    await setImmediate();
+    filled.resolve();
+    await expect(saved).resolves.toBeUndefined();
+  });
 });
 
 test("an empty document that has synced is loaded on a later visit, and is neither listed nor unsent", async () => {

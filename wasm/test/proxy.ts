@@ -3,13 +3,13 @@ import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { onTestFinished } from "vitest";
 
 /** A proxy that refuses connections while `isDown`, and holds back the requests of those that `hold` selects by number. It delays each request by `delayMs`. */
-export async function proxyTo({ port }: { port: number }) {
+export async function proxyTo(target: { port: number }) {
   const [waiting, sockets]: [(() => unknown)[], Socket[]] = [[], []];
   let isHeld: (number: number) => boolean = () => false;
   const server = createServer((socket) => {
     proxy.attempts += 1;
     if (proxy.isDown) return socket.destroy();
-    const [number, upstream] = [sockets.push(socket), connect(port, "127.0.0.1")];
+    const [number, upstream] = [sockets.push(socket), connect(target.port, "127.0.0.1")];
     socket.on("data", (bytes) => {
       const send = () => upstream.write(bytes);
       if (isHeld(number)) waiting.push(send);

@@ -415,7 +415,8 @@ export class Uploader {
         const hashes = await guardedAsync(() => this.client.unerasedHashes(document)).catch(() => undefined);
         await new AttachmentStore(table, document, () => owner).enqueueAll(destination, hashes);
       }
-      await table.update([], () => [[lossKey(info), undefined]]);
+      // The files are queued. A mark that stays only makes the next scan repeat that.
+      await table.update([], () => [[lossKey(info), undefined]]).catch(() => undefined);
     } catch (error) {
       this.#hasLostData = true;
       throw error;
