@@ -94,11 +94,13 @@ impl Engine {
         own: &Unconfirmed,
     ) -> Result<()> {
         own.refusal.clone().map_or(Ok(()), Err)?;
-        if self.set_aside_count() == 0 {
+        let document = self.shell.document(name);
+        // A revocation replaces the copy even if it has no work to set aside.
+        let is_whole = (document.as_ref()).is_none_or(|it| it.check_version(version).is_ok());
+        if self.set_aside_count() == 0 && is_whole {
             return Ok(());
         }
-        let (document, replica) =
-            (self.shell.document(name).zip(self.loaded(name))).ok_or(Error::Closed)?;
+        let (document, replica) = document.zip(self.loaded(name)).ok_or(Error::Closed)?;
         let current = replica.lock().doc.version().clone();
         if current.includes(version) {
             return Ok(());

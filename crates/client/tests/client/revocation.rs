@@ -72,3 +72,26 @@ fn revoked_copy_leaves_the_folder_and_its_unsent_work_can_be_retried() -> Result
         Ok(())
     })
 }
+
+#[test]
+fn waits_end_when_a_revocation_removes_a_copy_without_unsent_work() -> Result<()> {
+    run(async |dir| {
+        let relay = Relay::with_auth(dir).await?;
+        let options = Options::default().token(&relay.token("ben", "*:write")?);
+        let repo = relay.repo_with("b", options).await?;
+        let doc = repo.doc("trip").await?;
+        prepend(&doc, "Secret")?;
+        doc.saved(Level::Relay).await?;
+
+        let (stored, uploaded) = (doc.saved(Level::Local), doc.saved(Level::Relay));
+        let mut events = repo.events();
+        repo.set_token(&relay.token("ben", "help:read")?);
+        receive(&mut events, |_| body(&doc).is_empty()).await;
+        stored.await?;
+        assert_eq!(
+            uploaded.await.unwrap_err().code(),
+            Some(ErrorCode::Forbidden)
+        );
+        Ok(())
+    })
+}
