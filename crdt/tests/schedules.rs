@@ -8,7 +8,7 @@
 //! | `DRIFTWOOD_MINUTES` | run for this many minutes instead | |
 //! | `DRIFTWOOD_SHRINK` | 0: do not shrink a failing schedule | 1 |
 
-// These tests need threads. `suite/convergence.rs` runs the schedules in WebAssembly.
+// These tests need threads. `portable.rs` runs the schedules in WebAssembly.
 #![cfg(not(target_arch = "wasm32"))]
 
 mod model;

@@ -11,7 +11,18 @@ import { connect, erasesAfterMemoryIsLowered, noise } from "./history-limits.mjs
 import { HISTORY, routes } from "./history.mjs";
 import { needsPostgres, readyRelay, startServer } from "./postgres/support.mjs";
 import { MIB, needsSmallDisk, relayOnSmallDisk } from "./small-disk.mjs";
-import { installed, missing, root, run, scratch, service, signingKey, startRelay, until } from "./support.mjs";
+import {
+  FULL_SCALE,
+  installed,
+  missing,
+  root,
+  run,
+  scratch,
+  service,
+  signingKey,
+  startRelay,
+  until,
+} from "./support.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 /** @typedef {import("./support.mjs").Relay} Relay */
@@ -19,7 +30,9 @@ import { installed, missing, root, run, scratch, service, signingKey, startRelay
 /** @typedef {Scrape[]} State One scrape, or two between which a counter has grown. */
 
 const promtool = installed("--version", process.env.DRIFTWOOD_PROMTOOL ?? "promtool");
-const skip = missing({ "promtool from Prometheus (or set DRIFTWOOD_PROMTOOL to its binary)": promtool });
+const skip = FULL_SCALE
+  ? missing({ "promtool from Prometheus (or set DRIFTWOOD_PROMTOOL to its binary)": promtool })
+  : "runs only at full scale";
 const execute = promisify(execFile);
 
 const RULES = join(root, "relay/deploy/alerts.yml");

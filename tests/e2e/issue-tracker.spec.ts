@@ -179,58 +179,60 @@ test("sign-out asks before it drops unsent edits, and wipes the account in every
   await expect(page.getByRole("heading", { name: "Sign in" })).toBeVisible();
 });
 
-test("a finished issue has a card offline, refuses edits there, and downloads when it is used online", async ({
-  signIn,
-}) => {
-  const ada = await signIn("ada");
-  for (const name of ["bow", "stern", "deck"]) {
-    await ada.create(`Scrub the ${name}`);
-    await ada.open(`Scrub the ${name}`);
-    await ada.type("With soap.");
-    if (name !== "deck") await ada.field("State").selectOption("Done");
-  }
-  await expect(ada.card("Scrub", "Done")).toHaveCount(2);
-  await expect(ada.status).toHaveText("Synced");
+test(
+  "a finished issue has a card offline, refuses edits there, and downloads when it is used online",
+  { tag: "@full" },
+  async ({ signIn }) => {
+    const ada = await signIn("ada");
+    for (const name of ["bow", "stern", "deck"]) {
+      await ada.create(`Scrub the ${name}`);
+      await ada.open(`Scrub the ${name}`);
+      await ada.type("With soap.");
+      if (name !== "deck") await ada.field("State").selectOption("Done");
+    }
+    await expect(ada.card("Scrub", "Done")).toHaveCount(2);
+    await expect(ada.status).toHaveText("Synced");
 
-  const ben = await signIn("ben");
-  const { page, panel } = ben;
-  const onlineOnly = ben.card("Scrub").filter({ hasText: "Online only" }).locator("strong");
-  const addLabel = async (): Promise<void> => {
-    await page.getByLabel("Search titles").fill("scrub");
-    await page.getByLabel("Bulk edit").selectOption("Add label docs");
-    await page.getByRole("button", { name: "Apply to 3 shown" }).click();
-  };
-  const dismiss = async (message: string): Promise<void> => {
-    await expect(page.getByRole("alert")).toContainText(message);
-    await page.getByRole("button", { name: "Dismiss" }).click();
-  };
-  await expect(ben.card("Scrub", "Done")).toHaveCount(2);
-  await ben.waitUntilCached();
-  await ben.setOffline(true);
-  await page.reload();
-  await expect(onlineOnly).toHaveText(["Scrub the stern", "Scrub the bow"]);
-  await ben.open("Scrub the deck");
-  await expect.poll(() => ben.text()).toBe("With soap.");
+    const ben = await signIn("ben");
+    const { page, panel } = ben;
+    const onlineOnly = ben.card("Scrub").filter({ hasText: "Online only" }).locator("strong");
+    const addLabel = async (): Promise<void> => {
+      await page.getByLabel("Search titles").fill("scrub");
+      await page.getByLabel("Bulk edit").selectOption("Add label docs");
+      await page.getByRole("button", { name: "Apply to 3 shown" }).click();
+    };
+    const dismiss = async (message: string): Promise<void> => {
+      await expect(page.getByRole("alert")).toContainText(message);
+      await page.getByRole("button", { name: "Dismiss" }).click();
+    };
+    await expect(ben.card("Scrub", "Done")).toHaveCount(2);
+    await ben.waitUntilCached();
+    await ben.setOffline(true);
+    await page.reload();
+    await expect(onlineOnly).toHaveText(["Scrub the stern", "Scrub the bow"]);
+    await ben.open("Scrub the deck");
+    await expect.poll(() => ben.text()).toBe("With soap.");
 
-  await addLabel();
-  await dismiss("Issues that are not on this device were not changed.");
-  await expect(ben.card("Scrub").filter({ hasText: "docs" })).toHaveText([/Scrub the deck/]);
-  await ben.card("Scrub the stern").click();
-  await panel.getByRole("button", { name: "Move to trash" }).click();
-  await dismiss("Try again when you are online.");
-  await ben.card("Scrub the bow").click();
-  await expect(panel).toContainText("This issue is not on this device.");
-  await expect(ben.field("State")).toBeDisabled();
-  await expect(ben.description).toHaveCount(0);
-  await expect(onlineOnly).toHaveCount(2);
+    await addLabel();
+    await dismiss("Issues that are not on this device were not changed.");
+    await expect(ben.card("Scrub").filter({ hasText: "docs" })).toHaveText([/Scrub the deck/]);
+    await ben.card("Scrub the stern").click();
+    await panel.getByRole("button", { name: "Move to trash" }).click();
+    await dismiss("Try again when you are online.");
+    await ben.card("Scrub the bow").click();
+    await expect(panel).toContainText("This issue is not on this device.");
+    await expect(ben.field("State")).toBeDisabled();
+    await expect(ben.description).toHaveCount(0);
+    await expect(onlineOnly).toHaveCount(2);
 
-  await ben.setOffline(false);
-  await expect.poll(() => ben.text()).toBe("With soap.");
-  await expect(onlineOnly).toHaveText(["Scrub the stern"]);
-  await addLabel();
-  await expect(ada.card("Scrub").filter({ hasText: "docs" })).toHaveCount(3);
-  await expect(onlineOnly).toHaveCount(0);
-});
+    await ben.setOffline(false);
+    await expect.poll(() => ben.text()).toBe("With soap.");
+    await expect(onlineOnly).toHaveText(["Scrub the stern"]);
+    await addLabel();
+    await expect(ada.card("Scrub").filter({ hasText: "docs" })).toHaveCount(3);
+    await expect(onlineOnly).toHaveCount(0);
+  },
+);
 
 test("a bulk edit changes only the shown issues, and merges with an offline edit", async ({ signIn }) => {
   const [ada, ben] = await Promise.all([signIn("ada"), signIn("ben")]);
@@ -391,32 +393,36 @@ test("the app reloads offline with its unsent edits, and Work offline holds them
   await expect(ada.status).toHaveText("Synced");
 });
 
-test("the bot labels a crash, and the history names each author and restores a version", async ({ signIn }) => {
-  const [ada, ben] = await Promise.all([signIn("ada"), signIn("ben")]);
-  await ada.create("The kiosk crashes");
-  await expect(ada.card("The kiosk crashes").locator(".label")).toHaveText(["bug"]);
-  await ada.open("The kiosk crashes");
-  await ada.panel.getByText("History").click();
-  await expect(ada.panel.getByRole("listitem").first()).toContainText("Triage bot");
+test(
+  "the bot labels a crash, and the history names each author and restores a version",
+  { tag: "@full" },
+  async ({ signIn }) => {
+    const [ada, ben] = await Promise.all([signIn("ada"), signIn("ben")]);
+    await ada.create("The kiosk crashes");
+    await expect(ada.card("The kiosk crashes").locator(".label")).toHaveText(["bug"]);
+    await ada.open("The kiosk crashes");
+    await ada.panel.getByText("History").click();
+    await expect(ada.panel.getByRole("listitem").first()).toContainText("Triage bot");
 
-  await ben.open("The kiosk crashes");
-  await ben.typeInTitle("End", " rarely");
-  await ben.type("Cannot reproduce.");
-  await expect.poll(() => ada.text()).toBe("Cannot reproduce.");
-  const summary = ben.panel.getByText("History", { exact: true });
-  await ben.offlineSwitch.check();
-  await summary.click();
-  await expect(ben.panel).toContainText("The history loads when you are online.");
-  await ben.offlineSwitch.uncheck();
-  await expect(ben.panel.getByRole("listitem").first()).toContainText(/^Ben.*Added “Cannot reproduce\.”/);
-  await expect(ben.panel.getByRole("listitem").first()).toContainText("Added “rarely” to the title");
+    await ben.open("The kiosk crashes");
+    await ben.typeInTitle("End", " rarely");
+    await ben.type("Cannot reproduce.");
+    await expect.poll(() => ada.text()).toBe("Cannot reproduce.");
+    const summary = ben.panel.getByText("History", { exact: true });
+    await ben.offlineSwitch.check();
+    await summary.click();
+    await expect(ben.panel).toContainText("The history loads when you are online.");
+    await ben.offlineSwitch.uncheck();
+    await expect(ben.panel.getByRole("listitem").first()).toContainText(/^Ben.*Added “Cannot reproduce\.”/);
+    await expect(ben.panel.getByRole("listitem").first()).toContainText("Added “rarely” to the title");
 
-  await ben.panel.getByRole("button", { name: "Restore" }).first().press("Enter");
-  await expect(summary).toBeFocused();
-  await expect(ada.card("The kiosk crashes").locator(".label")).toHaveText(["bug"]);
-  await expect.poll(() => ada.text()).toBe("");
-  await expect(ada.title).toHaveValue("The kiosk crashes");
-});
+    await ben.panel.getByRole("button", { name: "Restore" }).first().press("Enter");
+    await expect(summary).toBeFocused();
+    await expect(ada.card("The kiosk crashes").locator(".label")).toHaveText(["bug"]);
+    await expect.poll(() => ada.text()).toBe("");
+    await expect(ada.title).toHaveValue("The kiosk crashes");
+  },
+);
 
 test(
   "a returning user sees the board before the workspace is open, and the live board takes its place",

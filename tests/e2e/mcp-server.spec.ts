@@ -128,17 +128,21 @@ const EDITS = [
   ["<pre>j: a\nb</pre>", "a\nb", "*a*\n\nb", "```\nj: *a*\n\nb\n```"],
 ] as const;
 
-test("quotes and replacements keep formatting, emoji and code intact", async ({ relay, openNotes, startAgent }) => {
-  const [ada, agent] = await Promise.all([openNotes({ relay }), startAgent({ RELAY_URL: relay.url })]);
-  const page = await createPage(ada, EDITS.map(([html]) => html).join(""));
-  await expect.poll(() => agent.read(page).catch(String)).toContain("j: a");
-  for (const [html, quote, replacement] of EDITS) {
-    const block = await agent.label(page, /\w:/.exec(html)![0]);
-    await agent.call("suggest_edit", { page, block, quote, replacement });
-    await decide(ada, /^Accept/);
-  }
-  await expect.poll(() => agent.read(page)).toBe(EDITS.map(([, , , markdown]) => markdown).join("\n\n"));
-});
+test(
+  "quotes and replacements keep formatting, emoji and code intact",
+  { tag: "@full" },
+  async ({ relay, openNotes, startAgent }) => {
+    const [ada, agent] = await Promise.all([openNotes({ relay }), startAgent({ RELAY_URL: relay.url })]);
+    const page = await createPage(ada, EDITS.map(([html]) => html).join(""));
+    await expect.poll(() => agent.read(page).catch(String)).toContain("j: a");
+    for (const [html, quote, replacement] of EDITS) {
+      const block = await agent.label(page, /\w:/.exec(html)![0]);
+      await agent.call("suggest_edit", { page, block, quote, replacement });
+      await decide(ada, /^Accept/);
+    }
+    await expect.poll(() => agent.read(page)).toBe(EDITS.map(([, , , markdown]) => markdown).join("\n\n"));
+  },
+);
 
 test("a lost upload is reported and survives a restart, and a relay that is down is an error", async ({
   relay,

@@ -14,7 +14,7 @@ test("the example type-checks and passes its own tests with the packed packages"
   await expect(whiteboard.project.run("npm test")).resolves.toMatch(/ pass [1-9]/);
 });
 
-test("two users drag at once, and see each other's cursors and selections", async ({ join }) => {
+test("two users drag at once, and see each other's cursors and selections", { tag: "@full" }, async ({ join }) => {
   const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
   await ada.draw([300, 150]);
   await expectShapes([ben], [{ x: 300, y: 150 }]);
@@ -62,40 +62,42 @@ test("two users drag at once, and see each other's cursors and selections", asyn
   ]).toContainEqual([x, y]);
 });
 
-test("undo reverts one gesture of this user, and removes a created shape that the other user has moved", async ({
-  join,
-}) => {
-  const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
-  await ada.draw([300, 150]);
-  await expectShapes([ben], [{ x: 300, y: 150 }]);
-  await expect(ben.undo).toBeDisabled();
+test(
+  "undo reverts one gesture of this user, and removes a created shape that the other user has moved",
+  { tag: "@full" },
+  async ({ join }) => {
+    const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
+    await ada.draw([300, 150]);
+    await expectShapes([ben], [{ x: 300, y: 150 }]);
+    await expect(ben.undo).toBeDisabled();
 
-  // Ben draws and Ada presses a key in the middle of her drag.
-  await ada.press([350, 200]);
-  await ada.move([350, 250]);
-  await ben.draw([600, 150]);
-  await expectShapes([ada], [{ y: 200 }, { x: 600 }]);
-  await ada.page.keyboard.press("Shift");
-  await ada.move([350, 350]);
-  await ada.page.mouse.up();
-  await expectShapes([ada, ben], [{ y: 300 }, { x: 600 }]);
+    // Ben draws and Ada presses a key in the middle of her drag.
+    await ada.press([350, 200]);
+    await ada.move([350, 250]);
+    await ben.draw([600, 150]);
+    await expectShapes([ada], [{ y: 200 }, { x: 600 }]);
+    await ada.page.keyboard.press("Shift");
+    await ada.move([350, 350]);
+    await ada.page.mouse.up();
+    await expectShapes([ada, ben], [{ y: 300 }, { x: 600 }]);
 
-  await ada.page.keyboard.press("ControlOrMeta+z");
-  await expectShapes([ada, ben], [{ y: 150 }, { x: 600 }]);
-  await ada.page.keyboard.press("ControlOrMeta+Shift+z");
-  await expectShapes([ada, ben], [{ y: 300 }, { x: 600 }]);
-  await ada.undo.click();
-  await expectShapes([ada, ben], [{ y: 150 }, { x: 600 }]);
+    await ada.page.keyboard.press("ControlOrMeta+z");
+    await expectShapes([ada, ben], [{ y: 150 }, { x: 600 }]);
+    await ada.page.keyboard.press("ControlOrMeta+Shift+z");
+    await expectShapes([ada, ben], [{ y: 300 }, { x: 600 }]);
+    await ada.undo.click();
+    await expectShapes([ada, ben], [{ y: 150 }, { x: 600 }]);
 
-  await ben.drag([325, 150], [375, 250]);
-  await expectShapes([ada, ben], [{ x: 350, y: 250 }, { x: 600 }]);
-  await ada.undo.click();
-  await expectShapes([ada, ben], [{ x: 600 }]);
-  for (const device of [ada, ben]) expect(await device.records("shapes")).toHaveLength(1);
-  await expect(ada.undo).toBeDisabled();
-  await ada.redo.click();
-  await expectShapes([ada, ben], [{ x: 350, y: 250 }, { x: 600 }]);
-});
+    await ben.drag([325, 150], [375, 250]);
+    await expectShapes([ada, ben], [{ x: 350, y: 250 }, { x: 600 }]);
+    await ada.undo.click();
+    await expectShapes([ada, ben], [{ x: 600 }]);
+    for (const device of [ada, ben]) expect(await device.records("shapes")).toHaveLength(1);
+    await expect(ada.undo).toBeDisabled();
+    await ada.redo.click();
+    await expectShapes([ada, ben], [{ x: 350, y: 250 }, { x: 600 }]);
+  },
+);
 
 test("a deletion hides a shape that was moved concurrently, and concurrent shapes stack in one order", async ({
   join,
@@ -119,43 +121,47 @@ test("a deletion hides a shape that was moved concurrently, and concurrent shape
   await expectShapes([ada, ben], [{ x: 300, y: 350, width: 100 }, {}, {}]);
 });
 
-test("a label follows its shape and outlives it, and an open text editor follows remote edits", async ({ join }) => {
-  const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
-  await ada.draw([300, 150]);
-  await expectShapes([ben], [{ x: 300 }]);
-  // Ben cannot load the font offline, and Ada's editor would resize a text that was measured in another font.
-  await Promise.all([ada.loadFont(), ben.loadFont()]);
-  await ben.setOffline(true);
-  await ada.drag([325, 150], [325, 350]);
-  await ben.page.mouse.click(325, 150);
-  await ben.write("Ferry");
-  await ben.undo.click();
-  await expect(ben.undo).toBeDisabled();
-  await ben.redo.click();
-  await ben.setOffline(false);
-  await expectShapes([ada, ben], [{ y: 350 }, { text: "Ferry", y: 387.5 }]);
+test(
+  "a label follows its shape and outlives it, and an open text editor follows remote edits",
+  { tag: "@full" },
+  async ({ join }) => {
+    const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
+    await ada.draw([300, 150]);
+    await expectShapes([ben], [{ x: 300 }]);
+    // Ben cannot load the font offline, and Ada's editor would resize a text that was measured in another font.
+    await Promise.all([ada.loadFont(), ben.loadFont()]);
+    await ben.setOffline(true);
+    await ada.drag([325, 150], [325, 350]);
+    await ben.page.mouse.click(325, 150);
+    await ben.write("Ferry");
+    await ben.undo.click();
+    await expect(ben.undo).toBeDisabled();
+    await ben.redo.click();
+    await ben.setOffline(false);
+    await expectShapes([ada, ben], [{ y: 350 }, { text: "Ferry", y: 387.5 }]);
 
-  await ada.openEditor();
-  await ben.write("Pier");
-  await expect(ada.editor).toHaveValue("Pier");
-  await ada.editor.press("Escape");
-  await ada.undo.click();
-  await expectShapes([ada, ben], [{ y: 150 }, { text: "Pier", y: 187.5 }]);
-  await ada.undo.click();
-  await expectShapes([ada, ben], [{ text: "Pier" }]);
+    await ada.openEditor();
+    await ben.write("Pier");
+    await expect(ada.editor).toHaveValue("Pier");
+    await ada.editor.press("Escape");
+    await ada.undo.click();
+    await expectShapes([ada, ben], [{ y: 150 }, { text: "Pier", y: 187.5 }]);
+    await ada.undo.click();
+    await expectShapes([ada, ben], [{ text: "Pier" }]);
 
-  // Both select the former label. Ben deletes it while Ada is editing it.
-  for (const { page } of [ada, ben]) await page.keyboard.press("ControlOrMeta+a");
-  await ada.openEditor();
-  await ben.page.keyboard.press("Delete");
-  await expect(ada.editor).toHaveCount(0);
-  await expect(ada.page.locator(".Toast")).toContainText("Another user deleted the text");
-  // As shortcuts, these keys would add an ellipse.
-  await ada.page.keyboard.type("o\n");
-  await ada.page.keyboard.press("Escape");
-  await ada.draw([600, 150]);
-  await expectShapes([ada, ben], [{ type: "rectangle", x: 600 }]);
-});
+    // Both select the former label. Ben deletes it while Ada is editing it.
+    for (const { page } of [ada, ben]) await page.keyboard.press("ControlOrMeta+a");
+    await ada.openEditor();
+    await ben.page.keyboard.press("Delete");
+    await expect(ada.editor).toHaveCount(0);
+    await expect(ada.page.locator(".Toast")).toContainText("Another user deleted the text");
+    // As shortcuts, these keys would add an ellipse.
+    await ada.page.keyboard.type("o\n");
+    await ada.page.keyboard.press("Escape");
+    await ada.draw([600, 150]);
+    await expectShapes([ada, ben], [{ type: "rectangle", x: 600 }]);
+  },
+);
 
 test("two users' typing in one label merges, offline and in open editors", async ({ join }) => {
   const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
@@ -263,28 +269,30 @@ test(
   },
 );
 
-test("a picture reaches the other user and is one undo step, and a damaged one is reported in a user's words", async ({
-  join,
-}) => {
-  const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
-  await ada.dropPicture([500, 300]);
-  await expectShapes([ada, ben], [{ type: "image", width: 80, height: 60 }]);
-  await expect.poll(() => ben.pixel([500, 300])).toEqual(RED);
+test(
+  "a picture reaches the other user and is one undo step, and a damaged one is reported in a user's words",
+  { tag: "@full" },
+  async ({ join }) => {
+    const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
+    await ada.dropPicture([500, 300]);
+    await expectShapes([ada, ben], [{ type: "image", width: 80, height: 60 }]);
+    await expect.poll(() => ben.pixel([500, 300])).toEqual(RED);
 
-  await ada.undo.click();
-  await expectShapes([ada, ben], []);
-  await ada.redo.click();
-  await expect.poll(() => ada.pixel([500, 300])).toEqual(RED);
+    await ada.undo.click();
+    await expectShapes([ada, ben], []);
+    await ada.redo.click();
+    await expect.poll(() => ada.pixel([500, 300])).toEqual(RED);
 
-  await ben.page.route("**/api/**", async (route) => {
-    const response = await route.fetch();
-    await route.fulfill({ response, body: (await response.body()).reverse() });
-  });
-  await ada.dropPicture([700, 300], "blue");
-  const toast = ben.page.locator(".Toast");
-  await expect(toast).toHaveText("A picture could not be loaded. Reload the page, or add the picture again.");
-  await toast.getByRole("button").click();
-});
+    await ben.page.route("**/api/**", async (route) => {
+      const response = await route.fetch();
+      await route.fulfill({ response, body: (await response.body()).reverse() });
+    });
+    await ada.dropPicture([700, 300], "blue");
+    const toast = ben.page.locator(".Toast");
+    await expect(toast).toHaveText("A picture could not be loaded. Reload the page, or add the picture again.");
+    await toast.getByRole("button").click();
+  },
+);
 
 test("edits survive a reload while the server and the relay are down", async ({ join, whiteboard }) => {
   const [ada, ben] = await Promise.all([join("Ada", { serviceWorkers: "allow" }), join("Ben")]);

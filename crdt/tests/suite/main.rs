@@ -1,11 +1,9 @@
 //! The engine's tests form one binary, because each binary links the whole engine, natively and for WebAssembly.
 //!
-//! `schedules`, `bounds` and `crashes` are separate binaries because they run on their own.
+//! `schedules`, `portable`, `bounds` and `crashes` are separate binaries because they run on their own.
 
 mod compact;
 mod context;
-#[cfg(target_arch = "wasm32")]
-mod convergence;
 mod corrections;
 mod deletions;
 mod dependencies;
@@ -43,21 +41,10 @@ mod undo;
 mod users;
 mod vectors;
 
-#[cfg(target_arch = "wasm32")]
-#[allow(
-    dead_code,
-    reason = "one test needs less than all that schedules can do"
-)]
-#[path = "../model/mod.rs"]
-mod model;
 #[allow(dead_code, reason = "schedules need more of it")]
-#[allow(clippy::duplicate_mod, reason = "WebAssembly also has the schedules")]
+#[allow(clippy::duplicate_mod, reason = "`timeline` also has the schedules")]
 #[path = "../schedule/rng.rs"]
 mod rng;
-#[cfg(target_arch = "wasm32")]
-#[allow(dead_code, unused_imports, reason = "as above")]
-#[path = "../schedule/mod.rs"]
-mod schedule;
 #[allow(dead_code, reason = "schedules need more of it")]
 #[path = "../support/mod.rs"]
 mod support;

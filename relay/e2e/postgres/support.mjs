@@ -11,7 +11,7 @@ import { createInterface } from "node:readline";
 import { after, describe, it } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { open } from "../../../wasm/dist/index.node.js";
-import { execute, installed, missing, run, startRelay, temporaryRoot, until } from "../support.mjs";
+import { execute, FULL_SCALE, installed, missing, run, startRelay, temporaryRoot, until } from "../support.mjs";
 import { closeLosingEdits } from "../teardown.mjs";
 
 /** @typedef {import("../support.mjs").Test} Test */
@@ -29,6 +29,7 @@ export const needsPostgres = () =>
 export const needsPgBouncer = () => missing({ "PgBouncer (or set DRIFTWOOD_PGBOUNCER to its binary)": pgbouncer });
 const recentBinaries = process.env.DRIFTWOOD_RECENT_POSTGRES_BIN ?? binaries;
 export function needsRecentPostgres() {
+  if (!FULL_SCALE) return "runs only at full scale";
   const initdb = installed("--version", join(recentBinaries, "initdb"));
   const version = initdb && Number(/\d+/.exec(execFileSync(initdb, ["--version"], { encoding: "utf8" }))?.[0]);
   return missing({

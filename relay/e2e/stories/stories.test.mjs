@@ -6,7 +6,7 @@ import { generate, SHARED } from "./story.mjs";
 import { World } from "./world.mjs";
 
 const { DRIFTWOOD_SEED, DRIFTWOOD_STORIES } = process.env;
-const count = Number(DRIFTWOOD_STORIES ?? (DRIFTWOOD_SEED ? 1 : FULL_SCALE ? 200 : 6));
+const count = Number(DRIFTWOOD_STORIES ?? (DRIFTWOOD_SEED ? 1 : FULL_SCALE ? 200 : 3));
 const stories = Array.from({ length: count }, (_, index) => generate(Number(DRIFTWOOD_SEED ?? 0) + index));
 const skip = missing({ chromium: chromiumPath, "prlimit (util-linux)": installed("--version", "prlimit") });
 

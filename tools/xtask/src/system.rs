@@ -62,14 +62,16 @@ pub(crate) fn try_install(workspace: &Workspace, packages: &[&str]) -> Result<()
         return Ok(());
     }
     println!("Setup: installing {} (up to 2 minutes)", packages.join(" "));
-    process::run(workspace.command("apt-get").args(["-q", "update"]))?;
-    process::run(
-        workspace
-            .command("apt-get")
-            .args(["-q", "install", "--yes", "--no-install-recommends"])
-            .args(packages)
-            .env("DEBIAN_FRONTEND", "noninteractive"),
-    )
+    let install = || {
+        let mut apt = workspace.command("apt-get");
+        apt.args(["-q", "install", "--yes", "--no-install-recommends"]);
+        process::run(apt.args(packages).env("DEBIAN_FRONTEND", "noninteractive"))
+    };
+    // An update takes as long as a small installation, and is needed at most once.
+    install().or_else(|_| {
+        process::run(workspace.command("apt-get").args(["-q", "update"]))?;
+        install()
+    })
 }
 
 /// Installs a conda-forge package into the folder `prefix` with micromamba.

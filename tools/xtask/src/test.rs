@@ -16,7 +16,7 @@ use anyhow::{Result, ensure};
 use report::Report;
 use std::ops::RangeInclusive;
 use std::process::Command;
-use steps::{STEPS, Step, Tier};
+use steps::{Lane, STEPS, Step, Tier};
 
 /// The options of `cargo xtask test`.
 #[derive(clap::Args)]
@@ -124,7 +124,7 @@ fn apart(workspace: &Workspace, step: &Step, line: &mut dyn FnMut(String)) -> bo
 }
 
 fn just(workspace: &Workspace, step: &Step) -> Result<()> {
-    if step.ahead && !step.has_timeouts {
+    if step.lane != Lane::Main && !step.has_timeouts {
         process::give_way();
     }
     (step.run)(workspace)

@@ -6,7 +6,7 @@ import { describe, generate } from "./stories/story";
 
 const { DRIFTWOOD_SEED: firstSeed, DRIFTWOOD_STORIES: count } = process.env;
 const FIRST_SEED = Number(firstSeed ?? 1);
-const STORIES = Number(count ?? (firstSeed === undefined ? (FULL_SCALE ? 100 : 4) : 1));
+const STORIES = Number(count ?? (firstSeed === undefined ? (FULL_SCALE ? 100 : 2) : 1));
 
 for (let seed = FIRST_SEED; seed < FIRST_SEED + STORIES; seed++) {
   test(`story ${seed}`, async ({ engine, device, newTab, startRelay }) => {

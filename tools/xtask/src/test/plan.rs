@@ -36,6 +36,7 @@ fn with_dependencies(is_wanted: impl Fn(&Step) -> bool) -> Vec<&'static Step> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::test::steps::Lane;
 
     fn names(steps: &[&'static Step]) -> Vec<&'static str> {
         steps.iter().map(|step| step.name).collect()
@@ -93,7 +94,7 @@ mod tests {
     fn the_release_package_replaces_the_quick_one_after_its_last_test() {
         let package = STEPS.iter().position(|step| step.name == "package");
         let later = &STEPS[package.unwrap()..];
-        assert!(!later[0].ahead);
+        assert!(later[0].lane == Lane::Main);
         for step in later {
             let steps = names(&of_steps(&[step.name]).unwrap());
             assert!(!steps.contains(&"quick-package"), "{}", step.name);
@@ -102,7 +103,8 @@ mod tests {
 
     #[test]
     fn background_steps_end_before_the_end_to_end_tests() {
-        let last_ahead = STEPS.iter().rposition(|step| step.ahead).unwrap();
+        let last_ahead = STEPS.iter().rposition(|step| step.lane != Lane::Main);
+        let last_ahead = last_ahead.unwrap();
         let alone = &STEPS[last_ahead + 1..];
         for name in ["wasm", "e2e", "firefox", "tab-stories"] {
             assert!(alone.iter().any(|step| step.name == name), "{name}");

@@ -67,11 +67,14 @@ const CONCURRENT_FILES: &str = "--test-concurrency=3";
 /// The number of stories that the shards of the `stories` step divide. `stories.test.mjs` plays as many without shards.
 const STORIES_AT_FULL_SCALE: u64 = 200;
 
-const CORE_IN_WASM: [&str; 6] = [
+/// Selecting `driftwood-wasm` too gives the dependencies the same features as in the `wasm` step.
+const CORE_IN_WASM: [&str; 8] = [
     "--package",
     "driftwood-crdt",
     "--package",
     "driftwood-sync",
+    "--package",
+    "driftwood-wasm",
     "--target",
     WASM_TARGET,
 ];
@@ -140,14 +143,21 @@ pub(super) fn native(workspace: &Workspace) -> Result<()> {
     results.into_iter().collect()
 }
 
-/// The engine's unit tests need a second build of the engine. Optimising it would take longer than it saves, except at full scale.
+/// For a further build of the core crates, which runs few tests. Optimising it would take longer than it saves, except at full scale.
+fn unoptimised(mut test: Command) -> Command {
+    for name in ["crdt", "sync", "client-core"] {
+        if !system::is_full_scale() {
+            let setting = format!("profile.dev.package.driftwood-{name}.opt-level=0");
+            test.args(["--config", &setting]);
+        }
+    }
+    test
+}
+
+/// The engine's unit tests need a second build of the engine.
 pub(super) fn engine_unit(workspace: &Workspace) -> Result<()> {
     let packages = ["--package", "driftwood-crdt", "--features", "serde"];
-    let mut test = cargo_test_of(workspace, &packages);
-    if !system::is_full_scale() {
-        test.args(["--config", "profile.dev.package.driftwood-crdt.opt-level=0"]);
-    }
-    process::run(test.arg("--lib"))
+    process::run(unoptimised(cargo_test_of(workspace, &packages)).arg("--lib"))
 }
 
 pub(super) fn crashes(workspace: &Workspace) -> Result<()> {
@@ -234,24 +244,25 @@ pub(super) fn wasm(workspace: &Workspace) -> Result<()> {
     // The contract suite of the storage backends imports this file.
     let mut bundle = workspace.npm(&["exec", "--workspace", "wasm", "--", "rolldown"]);
     process::run(bundle.args(["ts/storage/bridge.ts", "--file", "pkg/test/bridge.js"]))?;
-    let mut test = workspace.cargo("test", &WASM);
+    let mut test = unoptimised(workspace.cargo("test", &WASM));
     test.env("CHROMEDRIVER", browser::CHROMEDRIVER.find()?)
         // The timeout, in seconds, for a test page that prints nothing. The default is too short for a busy machine.
         .env("WASM_BINDGEN_TEST_TIMEOUT", "120");
     process::run(&mut test)
 }
 
-/// Runs the `suite` test binaries in WebAssembly. Doctests are omitted because each would be a separate wasm module,
-/// and the other test binaries because they need threads, files or a clock.
 pub(super) fn wasm32(workspace: &Workspace) -> Result<()> {
-    let mut test = workspace.cargo("test", &CORE_IN_WASM);
-    // `driftwood-wasm` has no `suite` test, but selecting it gives the dependencies the same features as in the `wasm` step.
-    test.args(["--package", "driftwood-wasm"]);
-    process::run(test.args(["--test", "suite", "--no-fail-fast"]))
+    let mut test = unoptimised(workspace.cargo("test", &CORE_IN_WASM));
+    process::run(test.args(["--test", "portable"]))
 }
 
-pub(super) fn wasm32_unit(workspace: &Workspace) -> Result<()> {
-    process::run(workspace.cargo("test", &CORE_IN_WASM).arg("--lib"))
+/// Runs the unit tests and the `suite` test binaries in WebAssembly. Doctests are omitted because each would be a separate
+/// wasm module, and the other test binaries because they need threads, files or a clock.
+pub(super) fn wasm32_suites(workspace: &Workspace) -> Result<()> {
+    let mut suites = workspace.cargo("test", &CORE_IN_WASM);
+    let suites = process::run(suites.args(["--test", "suite", "--no-fail-fast"]));
+    let mut units = workspace.cargo("test", &CORE_IN_WASM[..4]);
+    suites.and(process::run(units.args(["--target", WASM_TARGET, "--lib"])))
 }
 
 pub(super) fn smoke(workspace: &Workspace) -> Result<()> {
@@ -337,13 +348,28 @@ fn package_tests(workspace: &Workspace) -> Result<Command> {
     Ok(test)
 }
 
-pub(super) fn deployment(workspace: &Workspace) -> Result<()> {
-    // Installing nginx starts a system service, so only CI does it. Elsewhere the tests that need it are skipped.
+/// Installs ahead of time what the next steps would install when they start.
+pub(super) fn servers(workspace: &Workspace) -> Result<()> {
+    prerequisites::databases(workspace, &[POSTGRES, PGBOUNCER])?;
+    prerequisites::install_seaweedfs(workspace)?;
+    install_nginx(workspace)
+}
+
+/// Installing nginx starts a system service, so only CI does it. Elsewhere the tests that need it are skipped.
+fn install_nginx(workspace: &Workspace) -> Result<()> {
     if system::is_ci() && ["nginx", "openssl"].map(process::find).contains(&None) {
         system::try_install(workspace, &["nginx-light", "openssl"])?;
     }
+    Ok(())
+}
+
+pub(super) fn deployment(workspace: &Workspace) -> Result<()> {
+    install_nginx(workspace)?;
     let mut test = node_tests(workspace, "relay/e2e", &[CONCURRENT_FILES])?;
-    test.envs(prerequisites::databases(workspace, &[PROMTOOL, POSTGRES])?);
+    test.envs(prerequisites::databases(workspace, &[POSTGRES])?);
+    if system::is_full_scale() {
+        test.envs(prerequisites::databases(workspace, &[PROMTOOL])?);
+    }
     process::run(test.env("CHROMIUM_PATH", browser::HEADLESS.find()?))
 }
 
@@ -351,14 +377,16 @@ pub(super) fn postgres(workspace: &Workspace) -> Result<()> {
     prerequisites::install_seaweedfs(workspace)?;
     let mut test = node_tests(workspace, "relay/e2e/postgres", &[CONCURRENT_FILES])?;
     test.envs(prerequisites::seaweedfs(workspace).map(|weed| ("DRIFTWOOD_WEED", weed)));
-    let servers = [POSTGRES, RECENT_POSTGRES, PGBOUNCER];
-    process::run(test.envs(prerequisites::databases(workspace, &servers)?))
+    if system::is_full_scale() {
+        test.envs(prerequisites::databases(workspace, &[RECENT_POSTGRES])?);
+    }
+    process::run(test.envs(prerequisites::databases(workspace, &[POSTGRES, PGBOUNCER])?))
 }
 
 pub(super) fn stories(workspace: &Workspace) -> Result<()> {
-    // The Rust device is an example. The test profile lets it reuse the `native` step's build.
+    // The Rust device is an example, and the gate lints the others by building them. The test profile reuses the `native` step's build.
     let mut build = workspace.cargo("build", &native::CRATES);
-    process::run(build.args(["--profile", "test", "--example", "story-device"]))?;
+    process::run(build.args(["--profile", "test", "--examples"]))?;
     let mut test = node_tests(workspace, "relay/e2e/stories", &[])?;
     // The contract suite uses the same devices. The replay of a story leaves it out.
     if std::env::var_os("DRIFTWOOD_SEED").is_none() {

@@ -32,14 +32,24 @@ impl Tier {
     }
 }
 
+/// Where a step runs. Each lane runs its steps one at a time.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lane {
+    /// At its position in the list.
+    Main,
+    /// Early, in the background.
+    Ahead,
+    /// Also early, beside [`Self::Ahead`]. These steps mostly wait for downloads, and only one at a time can use apt.
+    Installs,
+}
+
 /// A part of the run that succeeds or fails as one.
 pub(super) struct Step {
     pub(super) name: &'static str,
     pub(super) about: &'static str,
     /// The steps that must pass before this one runs.
     pub(super) needs: &'static [&'static str],
-    /// Whether the step starts early, in the background.
-    pub(super) ahead: bool,
+    pub(super) lane: Lane,
     /// Whether a slow run can fail. Other background steps get a low priority.
     pub(super) has_timeouts: bool,
     /// The lowest tier that runs this step.
@@ -56,7 +66,7 @@ pub(super) const STEP: Step = Step {
     name: "",
     about: "",
     needs: &[],
-    ahead: false,
+    lane: Lane::Main,
     has_timeouts: false,
     tier: Tier::Gate,
     run: |_| Ok(()),
@@ -90,7 +100,7 @@ pub(super) static STEPS: &[Step] = &[
         name: "browser",
         about: "find or install Chromium",
         tier: Tier::Quick,
-        ahead: true,
+        lane: Lane::Installs,
         run: browser::ensure_chromium,
         ..STEP
     },
@@ -99,7 +109,7 @@ pub(super) static STEPS: &[Step] = &[
         about: "build the npm package and the demo page, without wasm-opt",
         tier: Tier::Quick,
         needs: &["setup"],
-        ahead: true,
+        lane: Lane::Ahead,
         run: |workspace| build::quick_package(workspace).and_then(|()| build::page(workspace)),
         ..STEP
     },
@@ -108,7 +118,7 @@ pub(super) static STEPS: &[Step] = &[
         about: "tests of the npm package without the longest, including real editors in Chromium",
         tier: Tier::Quick,
         needs: &["browser", "binaries", "quick-package"],
-        ahead: true,
+        lane: Lane::Ahead,
         has_timeouts: true,
         run: runners::quick_vitest,
         suites: Some(tally::vitest),
@@ -118,7 +128,7 @@ pub(super) static STEPS: &[Step] = &[
         about: "a few end-to-end tests in Chromium: tabs, relays, offline edits and reloads",
         tier: Tier::Quick,
         needs: &["browser", "binaries", "quick-package"],
-        ahead: true,
+        lane: Lane::Ahead,
         has_timeouts: true,
         run: runners::smoke,
         suites: Some(tally::playwright),
@@ -138,13 +148,15 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "clippy",
-        about: "clippy on the native crates",
+        about: "clippy on the native crates; `.ci/run` has each build run it instead",
+        tier: Tier::Full,
         run: runners::clippy,
         ..STEP
     },
     Step {
         name: "clippy-wasm",
-        about: "clippy on the wasm crate",
+        about: "the same for the wasm crate",
+        tier: Tier::Full,
         needs: &["setup"],
         run: runners::clippy_wasm,
         ..STEP
@@ -196,7 +208,7 @@ pub(super) static STEPS: &[Step] = &[
         name: "module",
         about: "build the optimised wasm module that is released",
         needs: &["setup"],
-        ahead: true,
+        lane: Lane::Ahead,
         run: build::module,
         ..STEP
     },
@@ -269,21 +281,28 @@ pub(super) static STEPS: &[Step] = &[
         name: "driver",
         about: "find or install ChromeDriver",
         run: |workspace| browser::CHROMEDRIVER.ensure(workspace),
-        ahead: true,
+        lane: Lane::Installs,
         ..STEP
     },
     Step {
         name: "gecko",
         about: "find or install Firefox",
-        ahead: true,
+        lane: Lane::Installs,
         run: |workspace| browser::FIREFOX.ensure(workspace),
         ..STEP
     },
     Step {
         name: "webkitgtk",
         about: "find or install WebKitGTK and Xvfb",
-        ahead: true,
+        lane: Lane::Installs,
         run: browser::ensure_webkit,
+        ..STEP
+    },
+    Step {
+        name: "servers",
+        about: "find or install PostgreSQL, PgBouncer, SeaweedFS and nginx",
+        lane: Lane::Installs,
+        run: runners::servers,
         ..STEP
     },
     // The installs above end first, because the next steps may call apt too.
@@ -321,7 +340,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "deployment",
-        about: "the relay with an OpenID provider, behind nginx, and with its alerts",
+        about: "the relay with an OpenID provider and behind nginx; at full scale also its alerts",
         needs: &["browser", "binaries", "package"],
         run: runners::deployment,
         suites: Some(tally::node),
@@ -345,9 +364,9 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "wasm32",
-        about: "the CRDT and protocol suites, compiled to wasm, in Node",
+        about: "random schedules and a native snapshot in the engine's wasm build, in Node",
         needs: &["runner"],
-        ahead: true,
+        lane: Lane::Ahead,
         run: runners::wasm32,
         suites: Some(tally::cargo),
         ..STEP
@@ -371,7 +390,8 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "firefox",
-        about: "storage, tab, focus and typing tests in Firefox",
+        about: "the storage, tab, focus and typing tests of `e2e` again, in Firefox",
+        tier: Tier::Full,
         needs: &["gecko", "binaries", "page"],
         run: runners::firefox,
         suites: Some(tally::playwright),
@@ -395,7 +415,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "tab-stories",
-        about: "random reloads, links and killed tabs in three engines: 4 each, or 100 at full scale",
+        about: "random reloads, links and killed tabs in three engines: 2 each, or 100 at full scale",
         needs: &["browser", "gecko", "webkitgtk", "binaries", "package"],
         run: runners::tab_stories,
         suites: Some(tally::playwright),
@@ -445,11 +465,11 @@ pub(super) static STEPS: &[Step] = &[
         ..STEP
     },
     Step {
-        name: "wasm32-unit",
-        about: "the CRDT and protocol unit tests, compiled to wasm, in Node",
+        name: "wasm32-suites",
+        about: "the native CRDT and protocol tests again, compiled to wasm, in Node",
         tier: Tier::Full,
         needs: &["runner"],
-        run: runners::wasm32_unit,
+        run: runners::wasm32_suites,
         suites: Some(tally::cargo),
         ..STEP
     },

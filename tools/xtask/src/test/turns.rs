@@ -1,8 +1,8 @@
-//! Schedules the steps. No step keeps two cores busy throughout, so steps marked `ahead` run in the background, one at a time.
+//! Schedules the steps. No step keeps two cores busy throughout, so two [lanes](Lane) of steps run in the background.
 //! Their output is buffered, so that all output appears in step order.
 
-use super::steps::Step;
-use std::sync::mpsc::{self, Sender};
+use super::steps::{Lane, Step};
+use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -38,23 +38,29 @@ pub(super) fn take(
         steps: steps.iter().map(|&step| (step, OnceLock::new())).collect(),
         perform,
     });
-    let (sender, held) = mpsc::channel();
-    let beside = Arc::clone(&run);
-    thread::spawn(move || beside.ahead(&sender));
+    let lanes = [Lane::Ahead, Lane::Installs].map(|lane| {
+        let ((sender, held), run) = (mpsc::channel(), Arc::clone(&run));
+        thread::spawn(move || run.ahead(lane, &sender));
+        (lane, held)
+    });
     for (step, good) in &run.steps {
         audience.begin(step);
-        let end = if step.ahead {
-            loop {
-                match held.recv().expect("every background step reports its end") {
-                    Held::Line(line) => audience.line(line),
-                    Held::End(end) => break end,
-                }
-            }
-        } else {
-            run.step(step, &mut |line| audience.line(line))
+        let end = match lanes.iter().find(|(lane, _)| *lane == step.lane) {
+            Some((_, held)) => replay(held, audience),
+            None => run.step(step, &mut |line| audience.line(line)),
         };
         let is_good = audience.end(step, end);
         good.get_or_init(|| is_good);
+    }
+}
+
+/// Forwards the output of a lane's next step, and returns its end.
+fn replay(held: &Receiver<Held>, audience: &mut impl Audience) -> End {
+    loop {
+        match held.recv().expect("every background step reports its end") {
+            Held::Line(line) => audience.line(line),
+            Held::End(end) => return end,
+        }
     }
 }
 
@@ -65,10 +71,10 @@ struct Run<P> {
 }
 
 impl<P: Fn(&Step, &mut dyn FnMut(String)) -> bool> Run<P> {
-    fn ahead(&self, sender: &Sender<Held>) {
+    fn ahead(&self, lane: Lane, sender: &Sender<Held>) {
         // Sending fails only if the main thread is exiting.
         let hold = |what| drop(sender.send(what));
-        for (step, good) in self.steps.iter().filter(|(step, _)| step.ahead) {
+        for (step, good) in self.steps.iter().filter(|(step, _)| step.lane == lane) {
             let end = self.step(step, &mut |line| hold(Held::Line(line)));
             good.get_or_init(|| matches!(end, End::Ran { ok: true, .. }));
             hold(Held::End(end));
@@ -113,11 +119,11 @@ mod tests {
         }
     }
 
-    const fn step(name: &'static str, needs: &'static [&'static str], ahead: bool) -> Step {
+    const fn step(name: &'static str, needs: &'static [&'static str], lane: Lane) -> Step {
         Step {
             name,
             needs,
-            ahead,
+            lane,
             ..STEP
         }
     }
@@ -125,16 +131,16 @@ mod tests {
     #[test]
     fn background_step_runs_early_but_prints_in_order() {
         static STEPS: [Step; 3] = [
-            step("first", &[], false),
-            step("build", &[], true),
-            step("early", &["build"], true),
+            step("first", &[], Lane::Main),
+            step("build", &[], Lane::Installs),
+            step("early", &["build"], Lane::Ahead),
         ];
         let (done, wait) = mpsc::channel();
         let wait = Mutex::new(wait);
         let mut shown = Vec::new();
         let perform = move |step: &Step, line: &mut dyn FnMut(String)| {
             let patience = Duration::from_secs(60);
-            let ok = step.ahead || wait.lock().unwrap().recv_timeout(patience).is_ok();
+            let ok = step.lane != Lane::Main || wait.lock().unwrap().recv_timeout(patience).is_ok();
             line(step.name.to_uppercase());
             ok && (step.name != "early" || done.send(()).is_ok())
         };
@@ -148,11 +154,11 @@ mod tests {
     #[test]
     fn failed_step_skips_only_its_dependents() {
         static STEPS: [Step; 5] = [
-            step("bad", &[], false),
-            step("a", &["bad"], true),
-            step("b", &["a"], false),
-            step("c", &[], true),
-            step("d", &["c"], false),
+            step("bad", &[], Lane::Main),
+            step("a", &["bad"], Lane::Ahead),
+            step("b", &["a"], Lane::Main),
+            step("c", &[], Lane::Ahead),
+            step("d", &["c"], Lane::Main),
         ];
         let mut shown = Vec::new();
         take(&STEPS.each_ref(), |step, _| step.name != "bad", &mut shown);
