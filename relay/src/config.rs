@@ -8,7 +8,7 @@ use driftwood_store::Kind;
 use serde::Deserialize;
 
 use crate::commands::{Command, ExpiryCommand};
-use crate::settings::capacity;
+use crate::settings::capacity::{self, Bytes};
 pub use crate::settings::{Config, Options, Rates};
 
 /// An error in reading the settings.
@@ -249,10 +249,10 @@ struct Settings {
     #[arg(
         global = true,
         long,
-        value_name = "N",
+        value_name = "SIZE",
         env = "DRIFTWOOD_PRINCIPAL_BYTES"
     )]
-    principal_bytes: Option<u64>,
+    principal_bytes: Option<Bytes>,
 
     /// Rate limit per IP address, in changes per second [default: 50000]
     #[arg(
@@ -264,8 +264,13 @@ struct Settings {
     address_changes: Option<u64>,
 
     /// Rate limit per IP address, in bytes per second [default: 128 MiB]
-    #[arg(global = true, long, value_name = "N", env = "DRIFTWOOD_ADDRESS_BYTES")]
-    address_bytes: Option<u64>,
+    #[arg(
+        global = true,
+        long,
+        value_name = "SIZE",
+        env = "DRIFTWOOD_ADDRESS_BYTES"
+    )]
+    address_bytes: Option<Bytes>,
 
     #[command(flatten)]
     options: Options,
@@ -307,9 +312,9 @@ struct File {
     otlp_endpoint: Option<String>,
     insecure_allow_anyone: Option<bool>,
     principal_changes: Option<u64>,
-    principal_bytes: Option<u64>,
+    principal_bytes: Option<Bytes>,
     address_changes: Option<u64>,
-    address_bytes: Option<u64>,
+    address_bytes: Option<Bytes>,
     log: Option<String>,
     database_url: Option<String>,
     bus_url: Option<String>,
@@ -550,11 +555,11 @@ impl Settings {
                 principal_changes: (self.principal_changes.or(file.principal_changes))
                     .unwrap_or(default.rates.principal_changes),
                 principal_bytes: (self.principal_bytes.or(file.principal_bytes))
-                    .unwrap_or(default.rates.principal_bytes),
+                    .map_or(default.rates.principal_bytes, |it| it.0),
                 address_changes: (self.address_changes.or(file.address_changes))
                     .unwrap_or(default.rates.address_changes),
                 address_bytes: (self.address_bytes.or(file.address_bytes))
-                    .unwrap_or(default.rates.address_bytes),
+                    .map_or(default.rates.address_bytes, |it| it.0),
             },
             log: self.log.or(file.log).unwrap_or(default.log),
         };
@@ -615,9 +620,10 @@ mod tests {
             "--otlp-endpoint",
             "http://localhost:4318",
             "--address-bytes",
-            "7",
+            "7MiB",
         ];
         let said = config(&args).expect("config");
+        assert_eq!(said.rates.address_bytes, 7 << 20);
         std::fs::write(&path, said.to_toml()).expect("file");
         let read = config(&["--config", path.to_str().expect("utf-8")]);
         assert_eq!(read.expect("config"), said);
@@ -641,7 +647,8 @@ mod tests {
                 "```toml\nlog = 'info'\n```",
                 "line 1 has a Markdown code fence",
             ),
-            ("address-bytes = '1\u{a0}000'", "expected u64"),
+            ("address-changes = '1\u{a0}000'", "expected u64"),
+            ("address-bytes = '5M'", "`5M` is not a size such as"),
         ] {
             std::fs::write(&path, text).expect("file");
             let error = config(&["--config", path.to_str().expect("utf-8")]).expect_err(text);

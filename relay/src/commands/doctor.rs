@@ -357,7 +357,8 @@ fn valid(what: &str, left: Option<(i64, i64)>, findings: &mut Findings<'_>) -> a
             "{what} has expired; replace the file, and a running relay reloads it"
         ))
     } else if left < EXPIRES_SOON {
-        findings.wrong(&format!("{what} expires in {days} days; renew it"))
+        let days = (days + 1).max(2);
+        findings.wrong(&format!("{what} expires in under {days} days; renew it"))
     } else {
         findings.good(&format!(
             "{what}: valid for {days} days and matches its key"

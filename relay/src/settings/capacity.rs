@@ -1,5 +1,7 @@
 //! Parses size limits and quotas.
 
+use std::str::FromStr;
+
 use bytesize::{ByteSize, ParseOptions};
 use driftwood_sync::{Capacity, Quota};
 use serde::Deserialize;
@@ -21,6 +23,27 @@ impl Size {
             Self::Bytes(bytes) => bytes.to_string(),
             Self::Text(text) => text,
         }
+    }
+}
+
+/// A size without further limits, from a flag or the settings file.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(try_from = "Size")]
+pub(crate) struct Bytes(pub(crate) u64);
+
+impl FromStr for Bytes {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        size(text).map(Self)
+    }
+}
+
+impl TryFrom<Size> for Bytes {
+    type Error = String;
+
+    fn try_from(size: Size) -> Result<Self, String> {
+        size.into_text().parse()
     }
 }
 
