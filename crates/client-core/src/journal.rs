@@ -84,11 +84,20 @@ pub fn load(stored: &[u8], deltas: &[&[u8]], doc: &Doc) -> Result<Journal, Journ
 }
 
 /// Records each of the encoded `deltas` that `doc` has as a version. They may be in any order. The changes of `doc` that are
-/// still missing after that become one more version.
+/// still missing after that become one more version. An empty journal first takes a snapshot that is among them.
 ///
 /// # Errors
 /// If the journal conflicts with the document.
 pub fn extend(mut journal: Journal, deltas: &[&[u8]], doc: &Doc) -> Result<Journal, JournalError> {
+    // A first download is stored as a snapshot, and all later deltas depend on it.
+    if journal.version().is_empty() {
+        let mut snapshots = deltas
+            .iter()
+            .filter_map(|it| Doc::load(doc.replica(), it).ok());
+        if let Some(first) = snapshots.find(|it| doc.version().includes(it.version())) {
+            let _the_document_has_the_changes_too = journal.catch_up(&first);
+        }
+    }
     let mut waiting = VecDeque::new();
     for bytes in deltas {
         let span = Delta::span(bytes).ok();

@@ -231,11 +231,11 @@ impl KnownRecords {
     }
 }
 
-/// Returns the encoded deltas among a document's records.
+/// Returns the encoded deltas and snapshots among a document's records, for [`journal::extend`].
 pub fn deltas(format: Format, records: &Records) -> Vec<&[u8]> {
     let mut deltas = Vec::new();
     for (_, bytes) in records {
-        if let Ok((Kind::Delta, payload)) = format.decode(bytes) {
+        if let Ok((Kind::Delta | Kind::Snapshot, payload)) = format.decode(bytes) {
             deltas.push(payload);
         }
     }

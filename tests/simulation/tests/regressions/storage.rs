@@ -635,3 +635,19 @@ fn copy_that_is_also_kept_in_memory_is_evicted() {
         26. device 0 closes note 1; wait 3010 ms",
     );
 }
+
+/// The journal began with an empty document, and the download was stored as a snapshot.
+#[test]
+fn journal_keeps_the_versions_after_a_first_download() {
+    check(
+        "seed 8839: a shared workspace, tokens for 3600 s, quota Bytes(2067), expiry, history
+        device 0: Native, ann, relay 0, workspace, narrow window
+        device 1: Browser, bob, relay 0, workspace, journal
+        device 2: Native, bob, relay 0, narrow window
+        3. device 1 copies a reference to note 2; wait 2949 ms
+        4. device 0 writes 1500 bytes in note 2; wait 234 ms
+        35. device 0 writes in note 2; wait 500 ms
+        36. device 0 deletes note 2; wait 749 ms
+        23. device 1 writes 1500 bytes in note 2; wait 530 ms",
+    );
+}
