@@ -13,7 +13,7 @@ declare const window: { driftwood: typeof Driftwood; doc: Driftwood.Doc; isStuck
 
 const PACKAGE = join(repository, "../shared/released/9d812c1b-driftwood-sync.tgz");
 
-const open = (tab: Page, options: { relay?: string }): Promise<void> =>
+const open = (tab: Page, options: Driftwood.OpenOptions): Promise<void> =>
   tab.evaluate(async (options) => void (window.doc = await window.driftwood.open("note", options)), options);
 
 const words = (tab: Page): Promise<string[]> =>
@@ -22,7 +22,7 @@ const words = (tab: Page): Promise<string[]> =>
 test.skip(!existsSync(PACKAGE), "needs the npm package of 0.1.4 in ../shared/released");
 
 /** Starts a relay, and serves the pages `released.html` and `today.html`. */
-async function startSite(project: Project): Promise<{ origin: string; relay: string }> {
+async function startSite(project: Project, hasKey = false): Promise<{ origin: string; relay: string }> {
   const cwd = join(project.folder, "released");
   mkdirSync(cwd);
   execFileSync("tar", ["-xzf", PACKAGE, "--no-same-owner", "--strip-components=1"], { cwd });
@@ -33,7 +33,9 @@ async function startSite(project: Project): Promise<{ origin: string; relay: str
       `<script type="module">import * as api from "/${version}/dist/index.js"; window.driftwood = api;</script>`,
     );
   project.addProgram("driftwood-relay", relayProgram());
-  const relay = (await project.start("driftwood-relay --listen 127.0.0.1:0 --data relay")).url;
+  if (hasKey) await project.run("driftwood-relay token --new-key hs256 app.key");
+  const flags = hasKey ? "--auth-key app.key" : "";
+  const relay = (await project.start(`driftwood-relay --listen 127.0.0.1:0 --data relay ${flags}`)).url;
   return { origin: await project.serve("."), relay };
 }
 
@@ -63,6 +65,24 @@ test("an upgrade beside an open 0.1.4 tab keeps and uploads the edits of both ta
   for (const tab of [released, today, otherDevice])
     await expect.poll(() => words(tab)).toEqual(["last", "released", "today"]);
   await otherDevice.context().close();
+});
+
+test("a 0.1.4 tab's last edits follow its user's copies into a namespace", async ({ project, context }) => {
+  const { origin, relay } = await startSite(project, true);
+  const token = (await project.run("driftwood-relay token --key app.key --sub ada --doc note:write")).trim();
+  const [released, today] = [await context.newPage(), await context.newPage()];
+  await released.goto(`${origin}released.html`);
+  await open(released, { relay, token });
+  await released.evaluate(() => window.doc.text("body").insert(0, "released ").saved("local"));
+  await today.goto(`${origin}today.html`);
+  await open(today, { relay, token, namespace: "ada" });
+  expect(await words(today)).toEqual(["released"]);
+
+  await released.evaluate(() => void window.doc.text("body").insert(0, "last "));
+  await released.goto(`${origin}today.html`);
+  await open(released, { relay, token, namespace: "ada" });
+  for (const tab of [released, today]) await expect.poll(() => words(tab)).toEqual(["last", "released"]);
+  expect(await today.evaluate(() => Object.keys(localStorage).filter((key) => key.includes("stash")))).toEqual([]);
 });
 
 /** Runs in the page. Keeps the transaction of its second commit open, after all of its writes. */

@@ -92,10 +92,13 @@ pub(crate) async fn move_source(
         return Ok(None);
     };
     let was_done = target.read_preloaded(namespace_move::is_done) == Some(true);
-    if was_done || target.read(namespace_move::is_done).await? {
+    let name = default_database(setup);
+    // A tab of an earlier release can stash edits after the move.
+    let is_users = |it: &stash::Changes| it.owner.as_deref() == Some(user);
+    let has_late_edits = || stash::documents(&name).iter().any(is_users);
+    if (was_done || target.read(namespace_move::is_done).await?) && !has_late_edits() {
         return Ok(None);
     }
-    let name = default_database(setup);
     let database = open(&name).await?;
     stash::replay(&database, &name).await?;
     Ok(Some(Source::read(database, user).await?))
