@@ -261,7 +261,14 @@ pub(crate) fn replay(
         // The marker of a deletion names the version that it deletes, so it is made anew.
         let is_outdated = deletion::only_changes_state(&commit.to)
             && !(commit.to.contains(refused) || doc.version().includes(&commit.from));
-        let delta = Delta::decode(&commit.bytes).ok().filter(|_| !is_outdated);
+        let mut delta = Delta::decode(&commit.bytes).ok();
+        // The undoing of a refused deletion has no successor. The replay must know that, because the next edit depends on it.
+        if let Some(outdated) = delta.take_if(|_| is_outdated)
+            && replay.affects(&commit.from)
+            && action.delta(doc.version()).is_none()
+        {
+            replay.translate(&outdated);
+        }
         match delta.map(|it| replay.apply_with_copy(&mut doc, &it, old)) {
             Some(Replayed::Merged(delta)) => deltas.push(delta),
             Some(Replayed::Present) | None => {}
