@@ -208,6 +208,21 @@ describe.each(Object.entries(STORAGES))("%s", (_, storage) => {
     ]);
   });
 
+  test("edits after a refused deletion and its undoing are uploaded", async () => {
+    const ada = await issue();
+    const all = await issues(device("ben", storage()));
+    await all.read(ada.name);
+    all.offline(true);
+    await all.delete(ada.name);
+    await all.restore(ada.name);
+    await all.update([ada.name], (doc) => doc.text("body").insert(0, "Pier 3"));
+    await all.update([ada.name], (doc) => doc.map("meta").set("title", "Boat"));
+    all.offline(false);
+    expect(await onlyEntry(all)).toMatchObject({ action: "delete", changes: [] });
+    await all.synced();
+    expect(await content(ada.name)).toMatchObject({ body: "Pier 3", meta: { title: "Boat" } });
+  });
+
   test("wipe and destroy keep refused work, and close nothing, until the app gives it up", async () => {
     const ada = await issue();
     const options = device("ben", storage());
@@ -542,4 +557,21 @@ describe("work that stays in the document", () => {
     await write.saved("relay", { rejectOnRefusal: false });
     expect(await ben.refused()).toEqual([]);
   });
+});
+
+test("a reader keeps an issue that the relay has lost and a rule refuses from it, also after a restart", async () => {
+  const [ada, target, folder] = [await issue("issues/lost/"), { port: relay.port }, temporaryFolder()];
+  const options = device("ben", { storage: fileStorage(folder), relay: (await proxyTo(target)).url });
+  await (await open(ada.name, options)).close();
+  await released(folder);
+  target.port = (await ruledRelay()).port;
+
+  for (const visit of ["first", "second"]) {
+    const ben = await open(ada.name, options);
+    await new Promise((resolve) => ben.on("error", resolve));
+    expect(await onlyEntry(ben), visit).toMatchObject({ code: "RULE_REFUSED", applied: true });
+    expect(ben.map("meta").get("title"), visit).toBe("Ferry");
+    await ben.close();
+    await released(folder);
+  }
 });

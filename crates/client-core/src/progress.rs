@@ -1,5 +1,7 @@
 //! How far an open document is stored, uploaded and downloaded.
 
+use std::mem::take;
+
 use driftwood_crdt::VersionVector;
 use driftwood_sync::{ErrorCode, Level, ProtocolError};
 
@@ -10,6 +12,8 @@ pub struct Acks {
     pub relay: VersionVector,
     /// Durable on at least two.
     pub replicated: VersionVector,
+    /// Acknowledged before a relay may have lost data. Other devices may have these changes, so a refusal never sets them aside.
+    pub withdrawn: VersionVector,
 }
 
 impl Acks {
@@ -20,6 +24,22 @@ impl Acks {
             Level::Relay => self.relay.merge(version),
             Level::Replicated => self.replicated.merge(version),
         }
+        if !self.withdrawn.is_empty() && self.relay.includes(&self.withdrawn) {
+            self.withdrawn = VersionVector::new();
+        }
+    }
+
+    /// Adds the acknowledgements of another copy.
+    pub fn merge(&mut self, other: &Self) {
+        self.withdrawn.merge(&other.withdrawn);
+        self.replicated.merge(&other.replicated);
+        self.add(Level::Relay, &other.relay);
+    }
+
+    /// Makes all changes count as unsent, because a relay may have lost them.
+    pub fn withdraw(&mut self) {
+        self.withdrawn.merge(&take(&mut self.relay));
+        self.replicated = VersionVector::new();
     }
 }
 
@@ -113,8 +133,7 @@ impl Progress {
         if !copy.is_volatile {
             self.local.merge(version);
         }
-        self.acks.relay.merge(&acks.relay);
-        self.acks.replicated.merge(&acks.replicated);
+        self.acks.merge(acks);
         self.is_loaded |= !acks.relay.is_empty() && version.includes(&acks.relay);
     }
 

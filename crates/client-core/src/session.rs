@@ -67,8 +67,6 @@ struct Document {
     exports: Vec<Export>,
     /// The acknowledged version when the document was opened on the newest link to a relay. The relay must still have it.
     expected: VersionVector,
-    /// The acknowledgements that were withdrawn since the document was opened.
-    withdrawn: VersionVector,
     /// The acknowledgements of a stored copy that had further changes, until a relay has stated its version.
     unreported_since: Option<VersionVector>,
     /// The changes that count as received from a relay, until one has stated its version.

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use driftwood_crdt::{Delta, VersionVector};
-use driftwood_sync::{DocumentUpload, deletion};
+use driftwood_sync::{DocumentUpload, Level, deletion};
 
 use super::Document;
 use super::io::{Content as _, Shell, Write};
@@ -150,7 +150,7 @@ impl<S: Shell> Document<S> {
         if is_doubted {
             progress.acks = Acks::default();
         }
-        progress.acks.relay.merge(&version);
+        progress.acks.add(Level::Relay, &version);
         drop(progress);
         self.store_metadata();
         self.delete_outbox_entries();

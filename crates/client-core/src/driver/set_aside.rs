@@ -518,6 +518,7 @@ impl<S: Shell> Document<S> {
         let acks = Acks {
             relay: within(&acks.relay, base.version()),
             replicated: within(&acks.replicated, base.version()),
+            withdrawn: VersionVector::new(),
         };
         NewCopy {
             name: self.name.clone(),

@@ -74,7 +74,7 @@ impl Session {
         // A confirmed document must not become unsent, even until the node repeats its acknowledgements. The report still replaces
         // the stored ones, to which another client may have added.
         if !is_confirmed {
-            document.withdrawn.merge(&take(&mut progress.acks).relay);
+            progress.acks.withdraw();
         }
         document.expected = VersionVector::new();
         progress.to_upload.merge(&progress.queued);
@@ -85,16 +85,15 @@ impl Session {
 
     /// Returns whether a relay has acknowledged a change of an open document, even if it may have lost it since.
     pub(crate) fn was_acknowledged(&self, name: &DocumentName, dot: Dot) -> bool {
-        (self.documents.get(name))
-            .is_some_and(|it| it.withdrawn.contains(dot) || it.progress.acks.relay.contains(dot))
+        (self.progress(name))
+            .is_some_and(|it| it.acks.withdrawn.contains(dot) || it.acks.relay.contains(dot))
     }
 
     /// Undoes [`Self::withdraw_acks`] for a purged document. The relay has dropped those changes on purpose, so they are not unsent.
     pub(crate) fn reinstate_acks(&mut self, name: &DocumentName) {
-        let document = self.documents.get_mut(name);
-        if let Some(document) = document.filter(|it| !it.withdrawn.is_empty()) {
-            let withdrawn = take(&mut document.withdrawn);
-            document.progress.acks.relay.merge(&withdrawn);
+        let acks = self.documents.get_mut(name).map(|it| &mut it.progress.acks);
+        if let Some(acks) = acks.filter(|it| !it.withdrawn.is_empty()) {
+            acks.relay.merge(&take(&mut acks.withdrawn));
             self.report_withdrawal(name);
         }
     }

@@ -107,14 +107,24 @@ pub(super) fn encode_metadata(acks: &Acks, salt: u64) -> Vec<u8> {
     acks.relay.write(&mut out);
     acks.replicated.write(&mut out);
     out.u64_le(salt);
+    if !acks.withdrawn.is_empty() {
+        acks.withdrawn.write(&mut out);
+    }
     out.into_vec()
 }
 
 pub(super) fn decode_metadata(bytes: &[u8]) -> Option<(Acks, u64)> {
     let mut input = Reader::new(bytes);
-    let relay = VersionVector::read(&mut input).ok()?;
-    let replicated = VersionVector::read(&mut input).ok()?;
-    Some((Acks { relay, replicated }, input.u64_le().ok()?))
+    let mut acks = Acks {
+        relay: VersionVector::read(&mut input).ok()?,
+        replicated: VersionVector::read(&mut input).ok()?,
+        ..Acks::default()
+    };
+    let salt = input.u64_le().ok()?;
+    if input.remaining() > 0 {
+        acks.withdrawn = VersionVector::read(&mut input).ok()?;
+    }
+    Some((acks, salt))
 }
 
 /// The fields of a head that have not been overridden. A workspace reads thousands of heads, so each is decoded only on demand.

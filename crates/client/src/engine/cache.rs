@@ -312,10 +312,17 @@ impl Cache {
         }
     }
 
+    /// See [`Acks::withdraw`].
+    pub(super) fn withdraw_acks(&mut self, name: &DocumentName) {
+        if let Some(mut acks) = self.entries.get(name).map(|it| it.acknowledged.clone()) {
+            acks.withdraw();
+            self.replace_acks(name, acks);
+        }
+    }
+
     pub(super) fn add_acks(&mut self, name: &DocumentName, acks: &Acks) {
         if let Some(entry) = self.entries.get_mut(name) {
-            entry.acknowledged.relay.merge(&acks.relay);
-            entry.acknowledged.replicated.merge(&acks.replicated);
+            entry.acknowledged.merge(acks);
             self.dirty.insert(name.clone());
         }
     }

@@ -1,6 +1,5 @@
 //! Connects to the relay, and passes the connection's events to the driver.
 
-use driftwood_client_core::Acks;
 use driftwood_client_core::driver::io::Network as _;
 use driftwood_net::clock;
 use driftwood_net::connection::Event as LinkEvent;
@@ -46,7 +45,7 @@ impl Engine {
             let mut cache = self.shell.cache.borrow_mut();
             // An unreadable copy fails when it syncs, and reports no level.
             if cache.entry(name).is_ok() {
-                cache.replace_acks(name, Acks::default());
+                cache.withdraw_acks(name);
             }
             drop(cache);
             self.shell.update(|core| core.distrust_acks(name));

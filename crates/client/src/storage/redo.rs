@@ -44,7 +44,12 @@ impl Redo {
         let mut replacement = None;
         if input.byte()? != 0 {
             let (relay, replicated) = (VersionVector::read(input)?, VersionVector::read(input)?);
-            replacement = Some((Acks { relay, replicated }, input.bytes()?.to_vec()));
+            let acks = Acks {
+                relay,
+                replicated,
+                ..Acks::default()
+            };
+            replacement = Some((acks, input.bytes()?.to_vec()));
         }
         let mut records = Vec::new();
         for _ in 0..input.varint()? {

@@ -46,6 +46,8 @@ struct Entry {
     relay: BTreeMap<String, u64>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     replicated: BTreeMap<String, u64>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    withdrawn: BTreeMap<String, u64>,
 }
 
 /// The stored form of a [`ComparisonState`].
@@ -123,6 +125,7 @@ impl SyncState {
         entry.map_or_else(Acks::default, |entry| Acks {
             relay: to_version(&entry.relay),
             replicated: to_version(&entry.replicated),
+            withdrawn: to_version(&entry.withdrawn),
         })
     }
 
@@ -135,6 +138,7 @@ impl SyncState {
             self.dirty = true;
             entry.relay.clear();
             entry.replicated.clear();
+            entry.withdrawn.clear();
         }
     }
 
@@ -145,12 +149,15 @@ impl SyncState {
     /// Merges acknowledgements. Returns whether any was new.
     pub(crate) fn acknowledge(&mut self, name: &DocumentName, saved: &Acks) -> bool {
         let known = self.acknowledged(name);
-        if known.relay.includes(&saved.relay) && known.replicated.includes(&saved.replicated) {
+        let mut all = known.clone();
+        all.merge(saved);
+        if all == known {
             return false;
         }
         let entry = self.entry(name);
-        raise(&mut entry.relay, &saved.relay);
-        raise(&mut entry.replicated, &saved.replicated);
+        entry.relay = to_entries(&all.relay);
+        entry.replicated = to_entries(&all.replicated);
+        entry.withdrawn = to_entries(&all.withdrawn);
         true
     }
 
@@ -170,11 +177,9 @@ fn to_version(entries: &BTreeMap<String, u64>) -> VersionVector {
         .collect()
 }
 
-fn raise(entries: &mut BTreeMap<String, u64>, version: &VersionVector) {
-    for (replica, seq) in version.iter() {
-        let known = entries.entry(replica.to_string()).or_default();
-        *known = seq.max(*known);
-    }
+fn to_entries(version: &VersionVector) -> BTreeMap<String, u64> {
+    let entries = version.iter();
+    entries.map(|(id, seq)| (id.to_string(), seq)).collect()
 }
 
 #[cfg(test)]
@@ -194,12 +199,16 @@ mod tests {
         saved.add(Level::Relay, &version);
         assert!(state.acknowledge(&name, &saved));
         assert!(!state.acknowledge(&name, &saved));
+        let moved = DocumentName::new("moved").expect("the name is valid");
+        saved.withdraw();
+        assert!(state.acknowledge(&moved, &saved));
         state.touch(&name, 99);
         state.write(&path, 12).expect("the write succeeds");
 
         let read = SyncState::read(&path);
         assert_eq!(read.acknowledged(&name).relay, version);
         assert!(read.acknowledged(&name).replicated.is_empty());
+        assert_eq!(read.acknowledged(&moved).withdrawn, version);
         assert_eq!(read.changed_ms(&name), Some(99));
         assert!(read.matches(12) && !read.matches(11));
 

@@ -178,3 +178,43 @@ fn resumed_page_does_not_merge_a_copy_that_was_replaced() {
         58. device 3 writes 8 bytes in note 0; wait 100 ms",
     );
 }
+
+/// A rule refused the refill of a wiped relay, and another device then uploaded the same change.
+#[test]
+fn lost_change_is_not_set_aside_after_its_document_has_closed() {
+    check(
+        "seed 7266: a shared workspace, tokens for 3600 s, rules
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Browser, bob, relay 0, workspace
+        device 2: Native, bob, relay 0, workspace
+        22. device 1 updates all up to note 1; wait 0 ms
+        5. device 1 opens note 0; wait 1760 ms
+        11. device 1 writes 8 bytes in note 1; wait 100 ms
+        7. relay 0 has a full disk for 1500 ms; wait 0 ms
+        8. relay 0 is wiped; wait 890 ms
+        9. device 0 switches to the other user; wait 2083 ms
+        16. device 2 writes 8 bytes in note 1; wait 600 ms
+        20. device 2 writes in note 1; wait 4462 ms",
+    );
+}
+
+/// The same for a document that a reload has closed.
+#[test]
+fn lost_change_is_not_set_aside_after_a_reload() {
+    check(
+        "seed 5386: a shared workspace, tokens for 3600 s, rules
+        device 0: Browser, bob, relay 0, workspace, narrow window
+        device 1: Browser, ann, relay 0, narrow window
+        device 2: Browser, ann, relay 0, workspace, narrow window
+        17. device 2 updates all up to note 1; wait 80 ms
+        7. device 1 is offline for 2000 ms; wait 53 ms
+        36. device 2 writes 8 bytes in note 0; wait 10 ms
+        38. device 2 writes in note 0; wait 100 ms
+        39. device 2 writes in note 0; wait 40 ms
+        40. device 2 writes in note 0; wait 40 ms
+        41. device 2 reloads the page; wait 76 ms
+        8. relay 0 has a full disk for 1500 ms; wait 0 ms
+        9. relay 0 is wiped; wait 610 ms
+        10. device 0 switches to the other user; wait 2286 ms",
+    );
+}

@@ -2,12 +2,12 @@
 
 use std::mem::take;
 
+use driftwood_client_core::ComparisonState;
 use driftwood_client_core::driver::io::{
     self, CopyOrigin, Decoded, Found, KnownRelays, Record, StoredCopy,
 };
 use driftwood_client_core::driver::{self, Owner, StorageEvent};
 use driftwood_client_core::refused::{Entry, NewCopy, StoredCommits};
-use driftwood_client_core::{Acks, ComparisonState};
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_net::random;
 use driftwood_sync::DocumentName;
@@ -199,7 +199,7 @@ impl io::Storage for Shell {
                 names.push(stored.name);
             } else if state.is_pending(&stored.name) {
                 cache.entry(&stored.name)?;
-                cache.replace_acks(&stored.name, Acks::default());
+                cache.withdraw_acks(&stored.name);
             }
         }
         Ok(names)
