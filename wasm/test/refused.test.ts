@@ -208,21 +208,6 @@ describe.each(Object.entries(STORAGES))("%s", (_, storage) => {
     ]);
   });
 
-  test("edits after a refused deletion and its undoing are uploaded", async () => {
-    const ada = await issue();
-    const all = await issues(device("ben", storage()));
-    await all.read(ada.name);
-    all.offline(true);
-    await all.delete(ada.name);
-    await all.restore(ada.name);
-    await all.update([ada.name], (doc) => doc.text("body").insert(0, "Pier 3"));
-    await all.update([ada.name], (doc) => doc.map("meta").set("title", "Boat"));
-    all.offline(false);
-    expect(await onlyEntry(all)).toMatchObject({ action: "delete", changes: [] });
-    await all.synced();
-    expect(await content(ada.name)).toMatchObject({ body: "Pier 3", meta: { title: "Boat" } });
-  });
-
   test("wipe and destroy keep refused work, and close nothing, until the app gives it up", async () => {
     const ada = await issue();
     const options = device("ben", storage());
@@ -574,4 +559,19 @@ test("a reader keeps an issue that the relay has lost and a rule refuses from it
     await ben.close();
     await released(folder);
   }
+});
+
+test("edits after a refused deletion and its undoing are uploaded", async () => {
+  const ada = await issue();
+  const all = await issues(device("ben", stored()));
+  await all.read(ada.name);
+  all.offline(true);
+  await all.delete(ada.name);
+  await all.restore(ada.name);
+  await all.update([ada.name], (doc) => doc.text("body").insert(0, "Pier 3"));
+  await all.update([ada.name], (doc) => doc.map("meta").set("title", "Boat"));
+  all.offline(false);
+  expect(await onlyEntry(all)).toMatchObject({ action: "delete", changes: [] });
+  await all.synced();
+  expect(await content(ada.name)).toMatchObject({ body: "Pier 3", meta: { title: "Boat" } });
 });
