@@ -1,9 +1,10 @@
 /** Documents stored by a released version open intact. */
-import { existsSync, readdirSync } from "node:fs";
+import { existsSync, readdirSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, type Page } from "@playwright/test";
 import type * as Driftwood from "driftwood-sync";
 import { relayProgram } from "../../web-demo/e2e/support/paths";
+import { FULL_SCALE } from "../../web-demo/e2e/support/scale";
 import { repository } from "./support/project";
 import { restoreIndexedDb, test, unpack } from "./support/stored-data";
 
@@ -83,10 +84,15 @@ for (const version of ["0.1.0", "0.1.1", "0.1.2", "0.1.3"]) {
 
 // Further compatibility scripts, which run the released npm package itself, may be kept beside the checkout.
 const cases = join(repository, "../shared/cases");
+const LAST_RELEASE = "9d812c1b";
 const scripts = existsSync(cases) ? readdirSync(cases).filter((name) => /^released-.*\.mjs$/.test(name)) : [];
 if (scripts.length > 0) {
   for (const script of scripts) {
     test(script, async ({ project }) => {
+      // The fixtures are the archives of the earlier releases, so those are not opened a second time.
+      const archives = join(cases, "../released");
+      for (const name of readdirSync(archives).filter((it) => FULL_SCALE || it.startsWith(LAST_RELEASE)))
+        symlinkSync(join(archives, name), join(project.folder, name));
       Object.assign(project.env, {
         PATH: process.env["PATH"],
         SCRIPT: join(cases, script),
@@ -94,7 +100,7 @@ if (scripts.length > 0) {
         DRIFTWOOD_BIN: dirname(relayProgram()),
         DRIFTWOOD_POSTGRES_BIN: process.env["DRIFTWOOD_POSTGRES_BIN"],
       });
-      console.log((await project.run('node "$SCRIPT"')).trim());
+      console.log((await project.run('node "$SCRIPT" "$PWD"')).trim());
     });
   }
 } else {

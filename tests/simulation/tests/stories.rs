@@ -23,8 +23,8 @@ use std::{env, thread};
 
 use driftwood_simulation::{Story, Tally, Violation, run, shrink, shrink_while};
 
-/// The number of stories that the `simulation` step runs. They must reach every rare event.
-const STEP_STORIES: u64 = 1_000;
+/// This many stories must reach every rare event.
+const COVERING_STORIES: u64 = 1_000;
 
 fn number_of(name: &str) -> Option<u64> {
     let value = env::var(name).ok()?;
@@ -187,7 +187,7 @@ fn random_stories_keep_the_promises() {
         print_failure(seed, &violation);
         panic!("seed {seed} breaks a promise: {violation}");
     }
-    if first == 1 && count >= STEP_STORIES && number_of("DRIFTWOOD_ENCRYPTED") != Some(1) {
+    if first == 1 && count >= COVERING_STORIES && number_of("DRIFTWOOD_ENCRYPTED") != Some(1) {
         let unreached = unreached.into_inner().unwrap();
         assert!(unreached.is_empty(), "no story reaches {unreached:?}");
     }
@@ -199,7 +199,7 @@ fn random_stories_keep_the_promises() {
 
 #[test]
 fn printed_story_parses_to_the_same_story() {
-    for story in (1..=STEP_STORIES).map(Story::generate) {
+    for story in (1..=COVERING_STORIES).map(Story::generate) {
         let parsed: Story = story.to_string().parse().unwrap();
         assert_eq!(parsed, story);
     }
@@ -227,7 +227,7 @@ fn same_seed_gives_the_same_messages_at_the_same_times() {
 fn shrunk_story_is_minimal_and_replays_from_its_seed_and_step_numbers() {
     // An expiry stands in for a violation: few stories have one, and it takes several steps.
     let expires = |story: &Story| run(story, false).tally.expiries > 0;
-    let seed = (1..=STEP_STORIES).find(|&seed| expires(&Story::generate(seed)));
+    let seed = (1..=COVERING_STORIES).find(|&seed| expires(&Story::generate(seed)));
     let seed = seed.expect("a story has an expiry");
     let story = shrink_while(&Story::generate(seed), expires);
     let replay = |numbers: &[usize]| Story::generate(seed).only(numbers);

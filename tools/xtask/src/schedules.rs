@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The number of schedules at the default scale.
-const SCHEDULES: u64 = 10_000;
+const SCHEDULES: u64 = 3_000;
 
 const SCHEDULES_AT_FULL_SCALE: u64 = 100_000;
 

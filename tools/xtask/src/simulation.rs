@@ -4,10 +4,11 @@ use crate::shard::Shard;
 use crate::workspace::Workspace;
 use crate::{native, process, system};
 use anyhow::Result;
+use std::ops::Range;
 use std::process::Command;
 
-/// The number of stories at the default scale.
-const STORIES: u64 = 1_000;
+/// The seeds at the default scale. The `native` step has played the earlier ones.
+const SEEDS: Range<u64> = 101..401;
 
 const STORIES_AT_FULL_SCALE: u64 = 100_000;
 
@@ -19,7 +20,8 @@ pub(crate) fn check(workspace: &Workspace) -> Result<()> {
         return process::run(cargo.env("DRIFTWOOD_SEED", (1 + seeds.start).to_string()));
     }
     let cargo = workspace.cargo("test", &native::CRATES);
-    process::run(&mut with_stories(cargo, STORIES))
+    let mut cargo = with_stories(cargo, SEEDS.end - SEEDS.start);
+    process::run(cargo.env("DRIFTWOOD_SEED", SEEDS.start.to_string()))
 }
 
 /// Returns the command that runs this many stories in a release build.

@@ -124,7 +124,7 @@ fn apart(workspace: &Workspace, step: &Step, line: &mut dyn FnMut(String)) -> bo
 }
 
 fn just(workspace: &Workspace, step: &Step) -> Result<()> {
-    if step.lane != Lane::Main && !step.has_timeouts {
+    if step.lane != Lane::Main && !step.is_urgent {
         process::give_way();
     }
     (step.run)(workspace)

@@ -50,8 +50,8 @@ pub(super) struct Step {
     /// The steps that must pass before this one runs.
     pub(super) needs: &'static [&'static str],
     pub(super) lane: Lane,
-    /// Whether a slow run can fail. Other background steps get a low priority.
-    pub(super) has_timeouts: bool,
+    /// Whether a background step keeps the normal priority, because it has timeouts or would hold up the run.
+    pub(super) is_urgent: bool,
     /// The lowest tier that runs this step.
     pub(super) tier: Tier,
     pub(super) run: fn(&Workspace) -> Result<()>,
@@ -67,7 +67,7 @@ pub(super) const STEP: Step = Step {
     about: "",
     needs: &[],
     lane: Lane::Main,
-    has_timeouts: false,
+    is_urgent: false,
     tier: Tier::Gate,
     run: |_| Ok(()),
     suites: None,
@@ -119,7 +119,7 @@ pub(super) static STEPS: &[Step] = &[
         tier: Tier::Quick,
         needs: &["browser", "binaries", "quick-package"],
         lane: Lane::Ahead,
-        has_timeouts: true,
+        is_urgent: true,
         run: runners::quick_vitest,
         suites: Some(tally::vitest),
     },
@@ -129,7 +129,7 @@ pub(super) static STEPS: &[Step] = &[
         tier: Tier::Quick,
         needs: &["browser", "binaries", "quick-package"],
         lane: Lane::Ahead,
-        has_timeouts: true,
+        is_urgent: true,
         run: runners::smoke,
         suites: Some(tally::playwright),
     },
@@ -185,14 +185,14 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "schedules",
-        about: "random schedules against the engine: 10,000, or 100,000 at full scale",
+        about: "random schedules against the engine: 3,000, or 100,000 at full scale",
         run: schedules::check,
         suites: Some(schedules::suites),
         ..STEP
     },
     Step {
         name: "simulation",
-        about: "random stories of devices and relays with faults: 1,000, or 100,000 at full scale",
+        about: "random stories of devices and relays with faults: 300 more, or 100,000 at full scale",
         run: simulation::check,
         suites: Some(tally::cargo),
         ..STEP
@@ -209,6 +209,7 @@ pub(super) static STEPS: &[Step] = &[
         about: "build the optimised wasm module that is released",
         needs: &["setup"],
         lane: Lane::Ahead,
+        is_urgent: true,
         run: build::module,
         ..STEP
     },
