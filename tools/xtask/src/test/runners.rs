@@ -384,7 +384,7 @@ pub(super) fn postgres(workspace: &Workspace) -> Result<()> {
 }
 
 pub(super) fn stories(workspace: &Workspace) -> Result<()> {
-    // The Rust device is an example, and the gate lints the others by building them. The test profile reuses the `native` step's build.
+    // The Rust device is an example. Building all examples also lints them. The test profile reuses the `native` step's build.
     let mut build = workspace.cargo("build", &native::CRATES);
     process::run(build.args(["--profile", "test", "--examples"]))?;
     let mut test = node_tests(workspace, "relay/e2e/stories", &[])?;
