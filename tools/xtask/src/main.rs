@@ -73,7 +73,7 @@ enum Command {
     Publish(publish::Command),
     /// Run the Rust tests, the package's tests and a few browser tests; --gate and --full run more
     Test(test::Args),
-    /// Run all CI checks; the same as `test --gate`
+    /// The same as `test --gate`; `.ci/run` also runs Clippy
     Ci(test::Args),
     /// Fuzz the decoders and save failing inputs
     Fuzz(fuzz::Args),
