@@ -1,7 +1,17 @@
-//! [`Core`]: the public API, which connects the policies.
+//! [`Core`]: the state machine of a client, which connects the policies.
 
+pub(crate) mod answers;
+mod burst;
+pub(crate) mod calls;
+pub(crate) mod connection;
+pub(crate) mod lifetime;
+mod probes;
+pub(crate) mod provenance;
+mod refused;
+mod storage;
 #[cfg(test)]
 mod tests;
+mod timers;
 
 use std::sync::Arc;
 
@@ -13,43 +23,112 @@ use driftwood_sync::{
     ProtocolError, Right, Scope, Time, WorkspaceChange, WorkspaceEntry,
 };
 
+use self::answers::Answers;
+use self::burst::Burst;
+use self::calls::Calls;
+use self::connection::Connection;
+use self::lifetime::Lifetime;
+use self::probes::Probes;
+use self::provenance::Provenance;
+use self::refused::{Refused, Revocations};
+use self::storage::StorageState;
+pub use self::timers::Timer;
+use self::timers::Timers;
 use crate::clock::ClockCheck;
 use crate::command::{Command, Notice};
 use crate::comparison::{Comparison, Epoch};
 use crate::comparison_state::ComparisonState;
+use crate::options::Options;
 use crate::outbox::OutboxEntry;
 use crate::problem::{Impact, MergeRefusal, is_over_capacity, leaves_document};
 use crate::progress::{Access, Acks, Fault, LocalCopy, Progress};
 use crate::scheduler::Scheduler;
 use crate::session::{Call, Session, earliest};
 use crate::settings::Settings;
+use crate::setup::Setup;
 use crate::status::{Goal, Status};
 use crate::token::Renewal;
 use crate::workspace::{Deletion, Knowledge, Outcome, Purpose, Readiness, Workspaces};
 
-/// A client's protocol node with the policies around it. The [crate documentation](crate) shows how a shell drives it.
-#[derive(Debug)]
-pub struct Core {
+/// All state of a client, apart from its open documents and workspaces. The [crate documentation](crate) shows how a shell drives it.
+///
+/// `E` is the error that the shell shows its app. The core only keeps such errors.
+pub struct Core<E = ProtocolError> {
+    /// It is shared, so that a caller can read it without borrowing the core.
+    pub(crate) setup: Arc<Setup>,
+    options: Options,
     session: Session,
     scheduler: Scheduler,
     workspaces: Workspaces,
     comparison: Comparison,
     renewal: Renewal,
     clock: ClockCheck,
+    pub(crate) connection: Connection<E>,
+    pub(crate) answers: Answers,
+    pub(crate) probes: Probes,
+    pub(crate) provenance: Provenance,
+    pub(crate) burst: Burst,
+    pub(crate) calls: Calls,
+    pub(crate) refused: Refused<E>,
+    pub(crate) revocations: Revocations,
+    pub(crate) storage: StorageState<E>,
+    pub(crate) lifetime: Lifetime,
+    pub(crate) timers: Timers,
 }
 
-/// Running the core.
 impl Core {
     /// Creates a client without documents or links.
     pub fn new(config: Config, settings: Settings) -> Self {
+        let options = Options {
+            settings,
+            ..Options::NATIVE
+        };
+        Self::build(config, Setup::default(), options)
+    }
+}
+
+/// Running the core.
+impl<E> Core<E> {
+    /// Creates a client whose shell sets refused commits aside.
+    pub(crate) fn with_setup(mut config: Config, setup: Setup, mut options: Options) -> Self {
+        config.token = setup.login.as_ref().map(|it| it.token.clone().into_bytes());
+        options.settings.has_relay = !setup.relays.is_empty();
+        let mut core = Self::build(config, setup, options);
+        core.session.has_root_queries = !options.has_outbox();
+        core.session.sets_aside = true;
+        core
+    }
+
+    fn build(config: Config, setup: Setup, options: Options) -> Self {
         Self {
-            session: Session::new(config, settings),
+            connection: Connection::new(setup.relays.len()),
+            setup: Arc::new(setup),
+            options,
+            session: Session::new(config, options.settings),
             scheduler: Scheduler::default(),
             workspaces: Workspaces::default(),
             comparison: Comparison::default(),
             renewal: Renewal::default(),
             clock: ClockCheck::default(),
+            answers: Answers::default(),
+            probes: Probes::default(),
+            provenance: Provenance::default(),
+            burst: Burst::default(),
+            calls: Calls::default(),
+            refused: Refused::new(),
+            revocations: Revocations::default(),
+            storage: StorageState::new(),
+            lifetime: Lifetime::default(),
+            timers: Timers::default(),
         }
+    }
+
+    pub(crate) fn options(&self) -> Options {
+        self.options
+    }
+
+    pub(crate) fn setup_mut(&mut self) -> &mut Setup {
+        Arc::make_mut(&mut self.setup)
     }
 
     /// Queues an input for the protocol node.
@@ -199,14 +278,25 @@ impl Core {
         session.has_work()
     }
 
-    /// Returns when the shell must next pass [`Input::Tick`], poll and advance.
+    /// Returns when the shell must next look for [due timers](Self::take_due), pass [`Input::Tick`], poll and advance.
     pub fn next_deadline(&self) -> Option<Time> {
-        let policies = earliest(self.scheduler.next_deadline(), self.renewal.due);
-        let policies = earliest(policies, self.comparison.retry_at);
-        earliest(
-            self.session.next_deadline(),
-            earliest(policies, self.clock.due),
-        )
+        // A client that has shut down still writes what it has queued.
+        if self.lifetime.has_ended {
+            return self.timers.get(Timer::WriteRetry);
+        }
+        let deadlines = [
+            self.scheduler.next_deadline(),
+            self.renewal.due,
+            self.comparison.retry_at,
+            self.clock.due,
+            self.timers.next(),
+        ];
+        (deadlines.into_iter()).fold(self.session.next_deadline(), earliest)
+    }
+
+    /// Returns whether a timer's work is due, and then clears the timer.
+    pub fn take_due(&mut self, timer: Timer, now: Time) -> bool {
+        self.timers.take_due(timer, now)
     }
 
     /// Answers [`Command::ReadClock`].
@@ -337,7 +427,7 @@ impl Core {
 }
 
 /// Open documents.
-impl Core {
+impl<E> Core<E> {
     /// Starts syncing a document. If it is open already, this adds a copy whose content the shell has merged into it.
     pub fn open(&mut self, name: &DocumentName, copy: &LocalCopy, own: Option<ReplicaId>) {
         self.open_with(name, (copy, false), own);
@@ -463,11 +553,6 @@ impl Core {
         }
     }
 
-    /// Leaves it to the driver to act on the refusals that [leave their document](leaves_document).
-    pub(crate) fn set_aside_refusals(&mut self) {
-        self.session.sets_aside = true;
-    }
-
     /// Retries an open document's refused upload at this time.
     pub(crate) fn retry_upload(&mut self, name: &DocumentName, at: Time) {
         self.session.node.retry_upload_at(name, at);
@@ -547,7 +632,7 @@ impl Core {
 }
 
 /// Background sync.
-impl Core {
+impl<E> Core<E> {
     /// Keeps a document open until [`Self::release`], and after that until it has reached `goal`. The shell opens it.
     pub fn acquire(&mut self, name: &DocumentName, goal: Goal) {
         self.scheduler.acquire(&mut self.session, name, goal);
@@ -682,16 +767,6 @@ impl Core {
         all
     }
 
-    /// Returns whether the outbox lists a closed document whose upload has not failed.
-    pub(crate) fn has_due_uploads(&self) -> bool {
-        (self.scheduler.outbox.closed.values()).any(|it| it.refusal.is_none())
-    }
-
-    /// Returns whether the outbox lists a closed document whose vault holds back uploads.
-    pub(crate) fn has_held_uploads(&self) -> bool {
-        (self.scheduler.outbox.closed.keys()).any(|it| self.session.node.doubts_keys_of(it))
-    }
-
     pub(crate) fn is_in_outbox(&self, name: &DocumentName) -> bool {
         self.scheduler.outbox.closed.contains_key(name)
     }
@@ -716,7 +791,7 @@ impl Core {
 }
 
 /// Closed documents that are edited and uploaded without being opened.
-impl Core {
+impl<E> Core<E> {
     /// See [`Node::workspace_edited`].
     pub(crate) fn edited_closed(&mut self, name: &DocumentName, version: &VersionVector) {
         (self.session).call(Call::WorkspaceEdited(name.clone(), version.clone()));
@@ -761,7 +836,7 @@ impl Core {
 }
 
 /// Refilling a relay that has lost data.
-impl Core {
+impl<E> Core<E> {
     /// Answers [`Command::ReadComparison`]. `None` means that no state is stored.
     pub fn comparison_read(&mut self, state: Option<ComparisonState>) {
         self.comparison.on_read(&mut self.session, state);
@@ -854,7 +929,7 @@ impl Core {
 }
 
 /// Workspaces.
-impl Core {
+impl<E> Core<E> {
     /// Subscribes to the documents under a prefix; see [`Node::open_workspace`]. A later call changes `interest` and `is_leading`.
     /// Of several tabs that share a database, only the leading one updates the local copies.
     pub fn open_workspace(

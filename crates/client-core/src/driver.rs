@@ -1,4 +1,5 @@
-//! The client driver, which sequences the decisions of [`Core`] with a shell's storage, network and clock.
+//! The client driver, which carries out the decisions of [`Core`] on a shell's storage, network and clock. It keeps no state of the
+//! client itself, only the shell's open documents and workspaces.
 //!
 //! The npm package, the Rust client and the simulation all run this code. A shell implements the traits in [`io`] for one type,
 //! which owns a [`Driver`] and dereferences to it. In the same way, the shell's type for an open document owns a [`Document`].
@@ -37,7 +38,7 @@ mod lifetime;
 mod loading;
 mod login;
 mod opening;
-mod options;
+
 mod outbox;
 mod probe;
 mod provenance;
@@ -46,12 +47,12 @@ mod refused;
 mod removal;
 mod repair;
 mod replacement;
-mod restart;
+
 mod retained;
 mod revocation;
 mod saving;
 mod set_aside;
-mod setup;
+
 mod tasks;
 mod timers;
 mod verification;
@@ -60,38 +61,23 @@ mod workspace;
 use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::future::Future;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
-use driftwood_crdt::VersionVector;
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::{Config, DocumentName, Input, Node, Time};
 
 use self::batches::Batches;
-use self::bursts::Burst;
 pub use self::calls::Call;
-use self::calls::Calls;
-use self::connection::Connection;
-pub use self::connection::State;
 pub use self::document::{Document, DocumentStatus};
 pub use self::durability::StorageEvent;
-use self::durability::StorageState;
 pub use self::error::Error;
 pub use self::identity::Lease;
+use self::identity::Leases;
 use self::io::{Content as _, Event, HostEvent, Shell};
-use self::lifetime::Lifetime;
-use self::loading::Answers;
-pub use self::options::{Follow, Options};
-pub use self::outbox::{has_local_changes, marks_empty_copy};
-use self::probe::Probes;
-use self::provenance::Provenance;
 pub use self::refused::{RefusedWork, Selection};
 pub use self::removal::{Removal, RemovalKind};
-pub use self::restart::Restart;
 pub use self::retained::Process;
-use self::revocation::Revocations;
-pub(crate) use self::setup::hash_of;
-pub use self::setup::{Login, Setup, fingerprint};
 pub use self::tasks::Tasks;
-use self::timers::Timers;
 pub use self::verification::Verdict;
 pub(crate) use self::workspace::part_of;
 pub use self::workspace::{
@@ -101,45 +87,31 @@ pub use self::workspace::{
 pub use crate::account::Owner;
 use crate::activity::Activity;
 use crate::client::Core;
+pub use crate::client::connection::State;
 use crate::command::Command;
+pub use crate::options::{Follow, Options};
+pub use crate::origin::{has_local_changes, marks_empty_copy};
+pub(crate) use crate::setup::hash_of;
+pub use crate::setup::{Login, Restart, Setup, fingerprint};
 
-/// The sync state, storage state and connections that a client's documents and workspaces share.
+/// A [`Core`], and the shell's objects that its commands act on.
 pub struct Driver<S: Shell> {
     shell: Weak<S>,
-    /// The client's storage location, relays and login.
-    pub setup: RefCell<Setup>,
+    core: RefCell<Core<S::Error>>,
     options: Options,
     process: Rc<Process>,
     /// Tells this client from the process's other ones, including later ones.
     mark: Rc<()>,
-    core: RefCell<Core>,
     is_pumping: Cell<bool>,
     /// Whether commands have been executed since the core last advanced.
     is_behind: Cell<bool>,
+    /// When the shell's timer fires.
+    armed: Cell<Option<Time>>,
     /// The documents that are open, for the app or for background sync.
     documents: RefCell<BTreeMap<DocumentName, Rc<S::Content>>>,
     workspaces: RefCell<Vec<Rc<Workspace<S>>>>,
-    batches: Batches<S>,
-    burst: Burst,
-    calls: Calls,
-    connection: Connection<S::Error>,
-    answers: Answers,
-    probes: Probes,
-    provenance: Provenance,
-    revocations: Revocations,
-    /// The login that the client uses once a relay has accepted it.
-    unverified: RefCell<Option<Login>>,
-    /// The document and the refusal of each commit that was set aside since the client started.
-    set_aside: RefCell<Vec<(DocumentName, S::Error)>>,
-    /// The number of refusals that the app may know of, and whose entries are not queued yet.
-    unlisted_refusals: Cell<u32>,
-    /// The documents whose upload may have ended a blocked entry, each with its acknowledged version, until the entries are read.
-    uploaded: RefCell<Vec<(DocumentName, VersionVector)>>,
-    /// The numbers of retries and drops that the app has asked for, and that have finished.
-    decisions: (Cell<u64>, Cell<u64>),
-    storage: StorageState<S>,
-    lifetime: Lifetime,
-    timers: Timers,
+    batches: RefCell<Batches<S>>,
+    leases: RefCell<Leases<S::Lock>>,
     activity: Activity,
 }
 
@@ -147,43 +119,25 @@ impl<S: Shell> Driver<S> {
     /// Creates the driver of a shell that is being built with [`Rc::new_cyclic`]. It does nothing until [`Self::start`].
     pub fn new(
         shell: Weak<S>,
-        mut config: Config,
+        config: Config,
         setup: Setup,
-        mut options: Options,
+        options: Options,
         process: Rc<Process>,
     ) -> Self {
-        config.token = setup.login.as_ref().map(|it| it.token.clone().into_bytes());
-        options.settings.has_relay = !setup.relays.is_empty();
-        let mut core = Core::new(config, options.settings);
-        core.set_root_queries(!options.has_outbox());
-        core.set_aside_refusals();
+        let core = Core::with_setup(config, setup, options);
         Self {
             shell,
+            options: core.options(),
             core: RefCell::new(core),
-            connection: Connection::new(setup.relays.len()),
-            setup: RefCell::new(setup),
-            options,
             process,
             mark: Rc::default(),
             is_pumping: Cell::new(false),
             is_behind: Cell::new(false),
+            armed: Cell::new(None),
             documents: RefCell::default(),
             workspaces: RefCell::default(),
-            batches: Batches::default(),
-            burst: Burst::default(),
-            calls: Calls::default(),
-            answers: Answers::default(),
-            probes: Probes::default(),
-            provenance: Provenance::default(),
-            revocations: Revocations::default(),
-            unverified: RefCell::default(),
-            set_aside: RefCell::default(),
-            unlisted_refusals: Cell::new(0),
-            uploaded: RefCell::default(),
-            decisions: Default::default(),
-            storage: StorageState::default(),
-            lifetime: Lifetime::default(),
-            timers: Timers::default(),
+            batches: RefCell::default(),
+            leases: RefCell::new(Leases::new(None)),
             activity: Activity::default(),
         }
     }
@@ -203,13 +157,18 @@ impl<S: Shell> Driver<S> {
         &self.options
     }
 
+    /// Returns the client's storage location, relays and login, as they are now.
+    pub fn setup(&self) -> Arc<Setup> {
+        self.core().setup.clone()
+    }
+
     /// Borrows the core.
-    pub fn core(&self) -> Ref<'_, Core> {
+    pub fn core(&self) -> Ref<'_, Core<S::Error>> {
         self.core.borrow()
     }
 
     /// Borrows the core for a change whose commands wait for the next [`Self::pump`].
-    pub fn core_mut(&self) -> RefMut<'_, Core> {
+    pub fn core_mut(&self) -> RefMut<'_, Core<S::Error>> {
         self.core.borrow_mut()
     }
 
@@ -229,7 +188,7 @@ impl<S: Shell> Driver<S> {
     }
 
     /// Calls a method of the core, and executes all commands that follow.
-    pub fn update<R>(&self, method: impl FnOnce(&mut Core) -> R) -> R {
+    pub fn update<R>(&self, method: impl FnOnce(&mut Core<S::Error>) -> R) -> R {
         let result = method(&mut self.core_mut());
         self.pump();
         result
@@ -237,14 +196,10 @@ impl<S: Shell> Driver<S> {
 
     /// Passes an input to the protocol.
     pub fn input(&self, input: Input) {
-        if let Input::Received { link, .. } = input
-            && (self.relay_of(link).is_some() || !self.probes.is_empty())
-        {
-            self.answers.hear();
-        }
-        match self.probes.intercept(input) {
-            Some(input) => self.update(|core| core.handle(input)),
-            None => self.activity.wake(),
+        if self.core_mut().route(input) {
+            self.pump();
+        } else {
+            self.activity.wake();
         }
     }
 
@@ -275,7 +230,7 @@ impl<S: Shell> Driver<S> {
     /// otherwise never be dropped.
     pub fn abandon(&self) {
         drop((self.documents.take(), self.workspaces.take()));
-        self.batches.abandon();
+        drop(self.batches.take());
     }
 
     /// Returns whether a command of the core is being executed.
@@ -298,8 +253,8 @@ impl<S: Shell> Driver<S> {
             if !advances {
                 return self.is_pumping.set(false);
             }
-            let is_reachable = self.is_reachable();
             let mut core = self.core_mut();
+            let is_reachable = core.is_reachable();
             core.set_reachable(is_reachable);
             if !core.advance(now) {
                 break;

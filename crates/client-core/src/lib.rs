@@ -44,6 +44,8 @@ pub mod driver;
 pub mod gc;
 pub mod identity;
 pub mod journal;
+mod options;
+mod origin;
 mod outbox;
 mod problem;
 mod progress;
@@ -53,6 +55,7 @@ pub mod restore;
 mod scheduler;
 mod session;
 mod settings;
+mod setup;
 mod status;
 #[doc(hidden)]
 pub mod storage;
@@ -63,7 +66,7 @@ pub mod undo;
 pub mod vault;
 mod workspace;
 
-pub use client::Core;
+pub use client::{Core, Timer};
 pub use command::{Command, Notice};
 pub use comparison_state::ComparisonState;
 pub use outbox::OutboxEntry;

@@ -302,7 +302,7 @@ impl Engine {
         }
         let (shell, attachments) = (&self.shell, &mut self.attachments);
         let (core, uplink) = (shell.core(), shell.uplink.borrow());
-        let token = (shell.setup.borrow().login.as_ref()).map(|it| it.token.clone().into_bytes());
+        let token = (shell.setup().login.as_ref()).map(|it| it.token.clone().into_bytes());
         attachments.follow(&uplink, token.as_ref());
         attachments.advance(&core, &uplink, |name| {
             shell.follows(name) || core.is_tracked(name)

@@ -151,7 +151,7 @@ impl Site {
     /// Ends a client's connection. A client that borrows replica IDs returns them, and ends.
     pub fn disconnect(&mut self, client: &mut Client) {
         if let Some(link) = client.link {
-            if client.inner.setup.borrow().memory {
+            if client.inner.setup().memory {
                 client.inner.suspend();
             }
             while self.exchange(client) {}

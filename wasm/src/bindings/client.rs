@@ -167,7 +167,7 @@ impl RawClient {
         let Some(client) = self.running() else {
             return JsValue::UNDEFINED;
         };
-        let setup = client.setup.borrow();
+        let setup = client.setup();
         serialize(&ClientInfo {
             namespace: setup.namespace.as_deref(),
             relays: &setup.relays,
@@ -211,7 +211,7 @@ impl RawClient {
             if !client.is_connected() {
                 return Ok(JsValue::UNDEFINED);
             }
-            let owner = client.setup.borrow().owner();
+            let owner = client.setup().owner();
             let copy = client.find(&name, owner).await?.own;
             hashes(
                 &client
@@ -234,7 +234,7 @@ impl RawClient {
         Ok(host::promise(async move {
             let names = Array::new();
             if let Some(client) = client {
-                let setup = client.setup.borrow().clone();
+                let setup = client.setup();
                 let (owner, connection) = (setup.owner(), setup.destination());
                 let query = |view: &View<'_>| {
                     comparison::copies(view, owner.as_deref(), &connection, false)
@@ -322,7 +322,7 @@ impl RawDocument {
     /// The user who owns this stored copy of the document. It is `None` for a guest, and if the app has set the `namespace`
     /// option.
     pub fn owner(&self) -> Option<String> {
-        self.0.owner.borrow().as_deref().map(str::to_owned)
+        self.0.owner().as_deref().map(str::to_owned)
     }
 
     /// A text that changes when the view must be stored again, unless the document is not stored.
@@ -346,7 +346,7 @@ impl RawWorkspace {
 
     /// The user whose stored copies this workspace lists.
     pub fn owner(&self) -> Option<String> {
-        self.0.user.borrow().as_deref().map(str::to_owned)
+        self.0.user().as_deref().map(str::to_owned)
     }
 }
 

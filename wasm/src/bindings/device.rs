@@ -175,7 +175,7 @@ pub fn list_unsent(setup: JsValue, of_all_users: bool) -> Promise {
         }
         for document in clients().iter().flat_map(|it| it.documents()) {
             document.commit();
-            if document.has_unsent() && is_visible(document.owner.borrow().as_deref()) {
+            if document.has_unsent() && is_visible(document.owner().as_deref()) {
                 unsent.push(document.name.clone());
             }
         }
@@ -251,7 +251,7 @@ async fn stored_unsent(
     for client in registry::clients_of(&setup.database) {
         let store = client.store();
         if store.is_some_and(|it| it.failure().is_some())
-            && client.setup.borrow().owner().as_deref() == user
+            && client.setup().owner().as_deref() == user
         {
             names.extend(client.core().doubted().cloned());
         }

@@ -236,7 +236,7 @@ impl RawDocument {
     /// Diagnostics: `[stored bytes, traffic, local version, relay version, replicated version]`.
     pub fn stats(&self) -> Array {
         let bytes: usize = self.0.stored.borrow().records.values().sum();
-        let bytes = if self.0.persistent.get() { bytes } else { 0 };
+        let bytes = if self.0.is_persistent() { bytes } else { 0 };
         let stats = Array::of2(
             &bytes.into(),
             &convert::serialize(&self.0.client.links.traffic()),

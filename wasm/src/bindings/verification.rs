@@ -64,7 +64,7 @@ pub fn check_stored_login(setup: JsValue, token_hash: String) -> Promise {
 /// The app has chosen a namespace's copies itself, so a token matters there only if it could replace another.
 fn would_join(setup: &Setup, login: &Login) -> bool {
     registry::clients_of(&setup.database).iter().any(|client| {
-        let other = client.setup.borrow();
+        let other = client.setup();
         let is_rival = |it: &Login| it.identity == login.identity && it.token != login.token;
         other.relays == setup.relays && other.login.as_ref().is_some_and(is_rival)
     })

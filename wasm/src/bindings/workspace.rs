@@ -72,7 +72,7 @@ impl RawWorkspace {
     #[allow(clippy::cast_sign_loss, reason = "the wrapper has checked it")]
     #[wasm_bindgen(js_name = setPartial)]
     pub fn set_partial(&self, has_rows: bool, cache_bytes: Option<f64>) {
-        self.0.partial.set(Partial {
+        self.0.set_partial(Partial {
             has_rows,
             cache_bytes: cache_bytes.map(|it| it as u64),
         });
@@ -220,7 +220,7 @@ impl RawWorkspace {
     /// Stores the row that tells a preview which names to skip.
     #[wasm_bindgen(js_name = storeHiddenNames)]
     pub fn store_hidden_names(&self, row: JsValue) -> Promise {
-        let section = layout::section(HIDDEN_NAMES, self.0.user.borrow().as_deref());
+        let section = layout::section(HIDDEN_NAMES, self.0.user().as_deref());
         let mut changes = Changes::default();
         changes.set_row(
             Key::new(&[&section, &self.0.prefix]),
@@ -440,7 +440,7 @@ impl RawWorkspace {
 
     /// The client's current token.
     pub fn token(&self) -> Option<String> {
-        Some(self.0.client.setup.borrow().login.as_ref()?.token.clone())
+        Some(self.0.client.setup().login.as_ref()?.token.clone())
     }
 
     /// Replaces the client's token.

@@ -107,7 +107,7 @@ impl Client {
 
     /// The name of the database.
     pub(crate) fn database(&self) -> String {
-        self.setup.borrow().database.clone()
+        self.setup().database.clone()
     }
 
     /// The format in which this client stores a document.

@@ -216,7 +216,7 @@ impl Document {
 
     /// The store, if the document has a copy in it.
     pub(crate) fn own_store(&self) -> Option<Rc<Store>> {
-        self.client.store().filter(|_| self.persistent.get())
+        self.client.store().filter(|_| self.is_persistent())
     }
 
     /// Switches to a safe replica ID if necessary.
@@ -226,8 +226,8 @@ impl Document {
 
     /// Asks the other tabs to reread the document, because this tab will close before it can send its changes.
     pub(crate) fn hand_over_to_tabs(&self) {
-        if self.is_open() && self.persistent.get() && self.unsaved(Level::Local) > 0 {
-            let setup = self.client.setup.borrow();
+        if self.is_open() && self.is_persistent() && self.unsaved(Level::Local) > 0 {
+            let setup = self.client.setup();
             tabs::broadcast_stored(
                 &setup.database,
                 setup.owner().as_deref(),
@@ -548,7 +548,7 @@ impl Document {
                 let saved = self.progress().saved(level).get(replica);
                 Ok(seq <= if self.is_in_doubt(level) { 0 } else { saved })
             }
-            Some(Err(_)) if level == Level::Local => Ok(self.persistent.get()),
+            Some(Err(_)) if level == Level::Local => Ok(self.is_persistent()),
             Some(Err(refusal)) => Err(refusal),
             None => Ok(false),
         }

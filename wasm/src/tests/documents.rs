@@ -414,7 +414,7 @@ async fn unsent_edits_do_not_pass_from_one_scope_to_another() {
     let first = open_in("first", &name).await;
     write(&first, "refused");
     close(&first).await;
-    let setup = |document: &Document| document.client.setup.borrow().clone();
+    let setup = |document: &Document| document.client.setup();
     let unsent = |document| registry::process().unsent_for(&setup(document)).len();
     let second = open_in("second", &unique("doc")).await;
     assert_eq!((unsent(&other), unsent(&second)), (1, 0));

@@ -165,7 +165,7 @@ async fn a_document_opened_after_the_connection_was_lost_is_stored() {
     })
     .await;
     let second = open_plain(&unique("doc")).await;
-    assert!(second.persistent.get());
+    assert!(second.is_persistent());
     write(&second, "a");
     stored(&second).await;
     assert_is_stored(&second, "a").await;

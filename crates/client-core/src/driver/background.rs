@@ -15,7 +15,7 @@ impl<S: Shell> Driver<S> {
     /// Answers [`Command::ReadOutbox`](crate::Command::ReadOutbox).
     pub(super) fn read_outbox(&self) {
         let client = self.retain();
-        self.lifetime.has_unsent_files.set(false);
+        self.core_mut().lifetime.has_unsent_files = false;
         client.on(HostEvent::UploadRound);
         self.review_revocations();
         self.spawn(async move {
@@ -31,10 +31,10 @@ impl<S: Shell> Driver<S> {
             for (document, count) in open.values() {
                 // An open document uploads its own changes. Further entries are for changes that another tab stored before it
                 // closed, or that this one stored after closing the document.
-                if document.outbox.borrow().len() >= *count {
+                if document.state().copy.outbox.len() >= *count {
                     continue;
                 }
-                if document.is_stored() && document.owner.borrow().is_some() {
+                if document.is_stored() && document.owner().is_some() {
                     // It may also belong to a guest copy whose move has failed. The next round tries again.
                     let _ = client.read_own_copy(&document.name).await;
                 }
@@ -69,7 +69,7 @@ impl<S: Shell> Driver<S> {
                 continue;
             };
             // A sibling replaces the entries that this tab has inherited, so their number does not show its changes.
-            let is_own = document.has_unsent() && *count <= document.outbox.borrow().len();
+            let is_own = document.has_unsent() && *count <= document.state().copy.outbox.len();
             if !is_own || self.has_tab_link() {
                 document.merge_stored().await;
             }
@@ -79,29 +79,29 @@ impl<S: Shell> Driver<S> {
     /// Returns the current user's documents with unsent changes that the storage may not show: the open ones, those that are kept
     /// in memory, and those that a relay may have lost.
     pub fn unsent_in_memory(&self) -> Vec<DocumentName> {
-        let kept = self.process.unsent_for(&self.setup.borrow());
+        let kept = self.process.unsent_for(&self.setup());
         let mut names: Vec<_> = kept.into_iter().map(|(name, _)| name).collect();
         for document in self.documents().iter().filter(|it| it.has_unsent()) {
             names.push(document.name.clone());
         }
-        names.extend(self.batches.edited());
+        names.extend(self.batches.borrow().edited());
         names.extend(self.core().doubted().cloned());
         names
     }
 
     /// Reads the outbox entries that this client may upload. See [`Storage::read_outbox`](super::io::Storage::read_outbox).
     async fn outbox_entries(&self, is_exact: bool) -> Vec<OutboxEntry> {
-        let (shell, owner) = (self.shell(), self.setup.borrow().owner());
+        let (shell, owner) = (self.shell(), self.setup().owner());
         let mut entries = Vec::new();
         if shell.is_connected() && self.options.has_outbox() {
             self.commit_unless_failing();
             // A running batch answers for its entries, even if it ends during the read.
-            let batched = self.batches.uploading_edits();
+            let batched = self.batches.borrow().uploading_edits();
             match shell.read_outbox(owner.clone(), is_exact).await {
                 Ok(mut rows) => {
                     rows.retain(|it| batched.binary_search(&it.name).is_err());
                     entries.extend(rows.into_iter().map(|it| (it.name, it.destination)));
-                    if self.storage.hides_unsent.take() {
+                    if std::mem::take(&mut self.core_mut().storage.hides_unsent) {
                         self.update(Core::storage_readable);
                     }
                 }
@@ -115,7 +115,7 @@ impl<S: Shell> Driver<S> {
             }
         }
         // The user may have changed during the read.
-        let setup = self.setup.borrow();
+        let setup = self.setup();
         entries.extend(self.process.unsent_for(&setup));
         entries.extend(shell.unstored_outbox(owner.as_deref()));
         let (connection, mut own) = (setup.destination(), Vec::new());

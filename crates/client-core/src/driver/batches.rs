@@ -3,7 +3,7 @@
 //! A batch of edits is one transaction, and then one message, which the batches of a bulk edit share. A document that the relay
 //! declines, or does not acknowledge in time, is opened in the background.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -62,30 +62,30 @@ pub(super) type Members<S> = Vec<Rc<Member<S>>>;
 type Answer = Option<Vec<(DocumentName, u64)>>;
 
 pub(super) struct Batches<S: Shell> {
-    members: RefCell<BTreeMap<DocumentName, Rc<Member<S>>>>,
+    members: BTreeMap<DocumentName, Rc<Member<S>>>,
     /// The documents from the outbox that the next message carries.
-    collected: RefCell<Members<S>>,
+    collected: Members<S>,
     /// The documents of stored batches that wait for a later one.
-    sharing: RefCell<Members<S>>,
-    answers: RefCell<BTreeMap<u64, Answer>>,
-    last_ticket: Cell<u64>,
+    sharing: Members<S>,
+    answers: BTreeMap<u64, Answer>,
+    last_ticket: u64,
 }
 
 impl<S: Shell> Default for Batches<S> {
     fn default() -> Self {
         Self {
-            members: RefCell::default(),
-            collected: RefCell::default(),
-            sharing: RefCell::default(),
-            answers: RefCell::default(),
-            last_ticket: Cell::default(),
+            members: BTreeMap::new(),
+            collected: Vec::new(),
+            sharing: Vec::new(),
+            answers: BTreeMap::new(),
+            last_ticket: 0,
         }
     }
 }
 
 impl<S: Shell> Batches<S> {
     pub(super) fn has(&self, name: &DocumentName) -> bool {
-        self.members.borrow().contains_key(name)
+        self.members.contains_key(name)
     }
 
     /// Returns the closed documents whose edits a batch uploads, in order.
@@ -97,8 +97,8 @@ impl<S: Shell> Batches<S> {
 
     /// Returns the closed documents whose edits are being stored or uploaded.
     pub(super) fn edited(&self) -> Vec<DocumentName> {
-        let members = self.members.borrow();
-        let edited = members
+        let edited = self
+            .members
             .iter()
             .filter(|(_, it)| it.is_edited && it.document.is_draft());
         edited.map(|(name, _)| name.clone()).collect()
@@ -111,29 +111,23 @@ impl<S: Shell> Batches<S> {
         or_uploaded: bool,
     ) -> bool {
         let is_busy = |it: &Member<S>| or_uploaded || it.phase.get() == Phase::Storing;
-        (self.members.borrow().iter()).any(|(name, it)| is_busy(it) && selects(name))
+        (self.members.iter()).any(|(name, it)| is_busy(it) && selects(name))
     }
 
-    pub(super) fn on_answer(&self, ticket: u64, documents: &[(DocumentName, u64)]) {
-        if let Some(answer) = self.answers.borrow_mut().get_mut(&ticket) {
+    pub(super) fn on_answer(&mut self, ticket: u64, documents: &[(DocumentName, u64)]) {
+        if let Some(answer) = self.answers.get_mut(&ticket) {
             *answer = Some(documents.to_vec());
         }
     }
 
-    pub(super) fn abandon(&self) {
-        drop((
-            self.members.take(),
-            self.collected.take(),
-            self.sharing.take(),
-        ));
+    /// Returns the ticket of a new message, whose answer is awaited from now on.
+    fn next_ticket(&mut self) -> u64 {
+        self.last_ticket += 1;
+        self.answers.insert(self.last_ticket, None);
+        self.last_ticket
     }
 
-    fn next_ticket(&self) -> u64 {
-        self.last_ticket.set(self.last_ticket.get() + 1);
-        self.last_ticket.get()
-    }
-
-    fn add(&self, document: Rc<S::Content>, upload: Option<DocumentUpload>) -> Rc<Member<S>> {
+    fn add(&mut self, document: Rc<S::Content>, upload: Option<DocumentUpload>) -> Rc<Member<S>> {
         let (is_edited, version) = (document.has_draft_edits(), document.version().clone());
         let member = Rc::new(Member::<S> {
             document,
@@ -148,22 +142,12 @@ impl<S: Shell> Batches<S> {
             is_held: Cell::new(false),
         });
         let name = member.document.name.clone();
-        self.members.borrow_mut().insert(name, member.clone());
+        self.members.insert(name, member.clone());
         member
     }
 
     fn get(&self, name: &DocumentName) -> Option<Rc<Member<S>>> {
-        self.members.borrow().get(name).cloned()
-    }
-
-    fn all(&self) -> Members<S> {
-        self.members.borrow().values().cloned().collect()
-    }
-
-    fn end(&self, member: &Member<S>, phase: Phase) {
-        member.phase.set(phase);
-        self.members.borrow_mut().remove(&member.document.name);
-        member.document.discard_draft();
+        self.members.get(name).cloned()
     }
 }
 
@@ -185,21 +169,23 @@ impl<S: Shell> Driver<S> {
     /// Returns whether a document's stored copy is all that this client has of it.
     pub(super) fn is_at_rest(&self, name: &DocumentName) -> bool {
         self.document(name).is_none()
-            && !self.batches.has(name)
-            && !self.process.has_retained(&self.setup.borrow(), name)
+            && !self.batches.borrow().has(name)
+            && !self.process.has_retained(&self.setup(), name)
     }
 
     fn may_upload_draft(&self) -> bool {
         self.is_reachable()
             && self.node().can_upload()
-            && self.batches.members.borrow().len() < DRAFTS_MAX
+            && self.batches.borrow().members.len() < DRAFTS_MAX
     }
 
     /// Makes a draft that the app has edited a member of the next batch. The caller passes that to [`Self::store_batch`] before it waits.
     pub(super) fn add_to_batch(&self, document: &Rc<S::Content>) -> Rc<Member<S>> {
-        document.is_background.set(true);
+        document.state_mut().is_background = true;
         let upload = self.may_upload_draft().then(|| document.draft_upload());
-        self.batches.add(document.clone(), upload.flatten())
+        self.batches
+            .borrow_mut()
+            .add(document.clone(), upload.flatten())
     }
 
     /// Stores the edits of some drafts in one transaction, and then uploads them. `has_more` is whether another batch follows.
@@ -213,7 +199,7 @@ impl<S: Shell> Driver<S> {
         }
         let has_uploads = (members.iter()).any(|it| it.document.is_draft() && it.upload.is_some());
         client.commit();
-        let failures = self.storage.failures.get();
+        let failures = self.core().storage.failures;
         self.spawn(async move {
             client.wait_for_batch(&members, failures, &on_stored).await;
             if has_uploads {
@@ -230,7 +216,7 @@ impl<S: Shell> Driver<S> {
         // Storage does not report the writes of a user who has signed out.
         while is_storing() && failure.is_none() && !(shell.is_idle() && shell.is_intact()) {
             self.next_event().await;
-            failure = (shell.write_failure()).filter(|_| self.storage.failures.get() > failures);
+            failure = (shell.write_failure()).filter(|_| self.core().storage.failures > failures);
         }
         self.pump();
         for member in members {
@@ -238,7 +224,7 @@ impl<S: Shell> Driver<S> {
             let result = match member.phase.get() {
                 Phase::Storing => {
                     self.open_member(member);
-                    self.batches.end(member, Phase::Ended);
+                    self.end_member(member, Phase::Ended);
                     failure.clone().map_or(Ok(()), Err)
                 }
                 Phase::Removed => Err(Error::Destroyed.into()),
@@ -254,7 +240,7 @@ impl<S: Shell> Driver<S> {
 
     /// Continues with a batch's document if its edits are durable now.
     pub(super) fn on_draft_flushed(&self, name: &DocumentName, version: &VersionVector) {
-        let Some(member) = self.batches.get(name) else {
+        let Some(member) = self.member(name) else {
             return;
         };
         let document = &member.document;
@@ -265,7 +251,7 @@ impl<S: Shell> Driver<S> {
             return;
         }
         if !document.is_draft() {
-            return self.batches.end(&member, Phase::Ended);
+            return self.end_member(&member, Phase::Ended);
         }
         document.on_draft_stored();
         self.core_mut().edited_closed(name, &member.version);
@@ -277,7 +263,7 @@ impl<S: Shell> Driver<S> {
         if member.upload.is_some() {
             return member.phase.set(Phase::Uploading);
         }
-        self.batches.end(&member, Phase::Ended);
+        self.end_member(&member, Phase::Ended);
         if self.options.settings.has_relay {
             self.core_mut().mark_closed_unsent(name);
         }
@@ -285,24 +271,38 @@ impl<S: Shell> Driver<S> {
 
     /// Uploads a stored batch, in one message with its neighbours. Returns when none of its documents waits for the relay.
     async fn upload_edits(&self, members: Members<S>, has_more: bool) {
-        let (shell, sharing) = (self.shell(), &self.batches.sharing);
+        let shell = self.shell();
         let is_waiting = |it: &Rc<Member<S>>| it.phase.get() == Phase::Uploading;
         let is_unsent = || {
-            sharing
+            self.batches
                 .borrow()
+                .sharing
                 .iter()
                 .any(|it| Rc::ptr_eq(it, &members[0]))
         };
-        sharing.borrow_mut().extend(members.iter().cloned());
-        let bytes: usize = sharing.borrow().iter().map(|it| it.upload_bytes()).sum();
-        if has_more && bytes < SHARED_BYTES && sharing.borrow().len() < SHARED_DOCUMENTS {
+        self.batches
+            .borrow_mut()
+            .sharing
+            .extend(members.iter().cloned());
+        let bytes: usize = self
+            .batches
+            .borrow()
+            .sharing
+            .iter()
+            .map(|it| it.upload_bytes())
+            .sum();
+        if has_more
+            && bytes < SHARED_BYTES
+            && self.batches.borrow().sharing.len() < SHARED_DOCUMENTS
+        {
             let due = shell.now() + SHARING_TIME;
             while is_unsent() && shell.now() < due {
                 self.next_event_until(due).await;
             }
         }
         if is_unsent() {
-            self.upload_batch(sharing.take(), EDITS_PATIENCE).await;
+            let shared = std::mem::take(&mut self.batches.borrow_mut().sharing);
+            self.upload_batch(shared, EDITS_PATIENCE).await;
             self.activity.wake();
         }
         while members.iter().any(is_waiting) {
@@ -312,17 +312,17 @@ impl<S: Shell> Driver<S> {
 
     async fn upload_batch(&self, mut members: Members<S>, patience: Duration) {
         let is_waiting = |it: &Rc<Member<S>>| it.phase.get() == Phase::Uploading;
-        let (ticket, answers) = (self.batches.next_ticket(), &self.batches.answers);
+        let ticket = self.batches.borrow_mut().next_ticket();
         let (shell, uploads) = (self.shell(), members.iter().filter(|it| is_waiting(it)));
         let uploads = uploads.filter_map(|it| it.upload.clone()).collect();
-        answers.borrow_mut().insert(ticket, None);
+
         self.update(|core| core.upload_closed(ticket, uploads));
         let due = shell.now() + patience;
-        let is_unanswered = || answers.borrow().get(&ticket) == Some(&None);
+        let is_unanswered = || self.batches.borrow().answers.get(&ticket) == Some(&None);
         while is_unanswered() && members.iter().any(is_waiting) && shell.now() < due {
             self.next_event_until(due).await;
         }
-        let answer = answers.borrow_mut().remove(&ticket).flatten();
+        let answer = self.batches.borrow_mut().answers.remove(&ticket).flatten();
         members.retain(is_waiting);
         for member in &members {
             let name = &member.document.name;
@@ -332,7 +332,7 @@ impl<S: Shell> Driver<S> {
                 |digest| digest == member.version.digest() || !self.core().is_refreshing(name);
             if is_waiting(member) && digest.is_some_and(|it| is_enough(it.1)) {
                 member.document.on_draft_uploaded();
-                self.batches.end(member, Phase::Ended);
+                self.end_member(member, Phase::Ended);
             } else if is_waiting(member) {
                 self.open_member(member);
             }
@@ -362,7 +362,7 @@ impl<S: Shell> Driver<S> {
             document.activate(None);
             return Ok(Some(document));
         };
-        let member = self.batches.add(document, Some(upload));
+        let member = self.batches.borrow_mut().add(document, Some(upload));
         self.collect(member.clone());
         while member.phase.get() == Phase::Uploading {
             self.next_event().await;
@@ -372,18 +372,34 @@ impl<S: Shell> Driver<S> {
 
     /// Documents that were read in one transaction arrive here before the spawned task runs.
     fn collect(&self, member: Rc<Member<S>>) {
-        let mut collected = self.batches.collected.borrow_mut();
-        collected.push(member);
-        if collected.len() % UPLOAD_DOCUMENTS_MAX == 1 {
+        self.batches.borrow_mut().collected.push(member);
+        if self.batches.borrow().collected.len() % UPLOAD_DOCUMENTS_MAX == 1 {
             let client = self.retain();
             self.spawn(async move {
-                let mut members = client.batches.collected.take();
+                let mut members = std::mem::take(&mut client.batches.borrow_mut().collected);
                 let rest = members.split_off(members.len().min(UPLOAD_DOCUMENTS_MAX));
-                client.batches.collected.replace(rest);
+                client.batches.borrow_mut().collected = rest;
                 client.upload_batch(members, OUTBOX_PATIENCE).await;
                 client.release();
             });
         }
+    }
+
+    fn end_member(&self, member: &Member<S>, phase: Phase) {
+        member.phase.set(phase);
+        self.batches
+            .borrow_mut()
+            .members
+            .remove(&member.document.name);
+        member.document.discard_draft();
+    }
+
+    fn member(&self, name: &DocumentName) -> Option<Rc<Member<S>>> {
+        self.batches.borrow().get(name)
+    }
+
+    fn members(&self) -> Members<S> {
+        self.batches.borrow().members.values().cloned().collect()
     }
 
     /// Opens a batch's document in the background.
@@ -401,34 +417,34 @@ impl<S: Shell> Driver<S> {
                 // Another tab may have deleted the entries that were read with the copy.
                 document.store_outbox_entry();
             }
-            self.batches.end(member, Phase::Ended);
+            self.end_member(member, Phase::Ended);
             self.update(|core| core.release(&document.name));
         }
     }
 
     /// Opens a document in the background if it is a draft of a batch.
     pub(super) fn open_draft(&self, name: &DocumentName) {
-        if let Some(member) = self.batches.get(name) {
+        if let Some(member) = self.member(name) {
             self.open_member(&member);
         }
     }
 
     /// Does that for all drafts, because the storage, the page or the user is changing.
     pub(super) fn open_drafts(&self) {
-        for member in self.batches.all() {
+        for member in self.members() {
             self.open_member(&member);
         }
     }
 
     pub(super) fn remove_drafts(&self, removal: &dyn Removal) {
-        for member in self.batches.all() {
+        for member in self.members() {
             let document = &member.document;
-            if removal.covers(&document.name, document.owner.borrow().as_deref()) {
+            if removal.covers(&document.name, document.owner().as_deref()) {
                 if document.is_draft() {
                     // Nothing is left to upload.
                     self.core_mut().uploaded_closed(&document.name);
                 }
-                self.batches.end(&member, Phase::Removed);
+                self.end_member(&member, Phase::Removed);
             }
         }
     }

@@ -1,10 +1,8 @@
-//! Keeps the callers of a server apart; see [`Setup::verifies_logins`].
+//! Keeps the callers of a server apart; see [`Setup::verifies_logins`](super::Setup).
 //!
 //! On a device, the guest is the person who signs in next, and a user's tokens are all that person's. On a server, any stranger is
 //! the guest, and a user may hand a token with few rights to another program. So a guest's copies pass only to a token that the app
 //! gives to the guest's client, and a user's stored copy opens only if the relay does not refuse it to the caller's token.
-
-use std::cell::RefCell;
 
 use driftwood_sync::{
     DocumentName, DocumentState, ErrorCode, ProtocolError, Reporter, WorkspaceEntry,
@@ -13,7 +11,7 @@ use driftwood_sync::{
 use super::io::{Content as _, Shell};
 use super::loading::Step;
 use super::workspace::Task;
-use super::{Document, Driver, Setup, Workspace};
+use super::{Document, Driver, Workspace};
 use crate::progress::{Access, Fault};
 use crate::workspace::Knowledge;
 
@@ -28,22 +26,10 @@ fn is_unlisted_copy(entry: &WorkspaceEntry) -> bool {
     !entry.is_listed() && matches!(entry.state(), DocumentState::Live | DocumentState::Deleted)
 }
 
-impl Setup {
-    /// Returns whether a token that may come from a caller selects the copies.
-    pub(super) fn serves_caller(&self) -> bool {
-        self.verifies_logins && !self.relays.is_empty() && self.owner().is_some()
-    }
-
-    /// Returns whether the client lists, adopts and uploads the guest's copies.
-    pub fn takes_guest_copies(&self) -> bool {
-        self.was_guest || !self.serves_caller()
-    }
-}
-
 impl<S: Shell> Driver<S> {
     /// Records the grants of a token that has replaced another. Those of a first token are recorded when it is verified.
     pub(super) fn store_grants(&self) {
-        if self.setup.borrow().serves_caller() {
+        if self.setup().serves_caller() {
             let client = self.shell();
             self.spawn(async move {
                 // Failing storage takes no copy either.
@@ -60,7 +46,7 @@ impl<S: Shell> Driver<S> {
 impl<S: Shell> Document<S> {
     /// Returns whether opening the document must [check the access](Self::check_access), because another token may have stored it.
     pub fn needs_access_check(&self) -> bool {
-        self.client.setup.borrow().serves_caller() && !self.content().version().is_empty()
+        self.client.setup().serves_caller() && !self.content().version().is_empty()
     }
 
     /// Waits for the relay's statement of the access, for as long as a relay answers.
@@ -94,7 +80,7 @@ impl<S: Shell> Document<S> {
 impl<S: Shell> Workspace<S> {
     /// Returns whether opening the workspace must [check the access](Self::check_access), because another token may have filled it.
     pub fn needs_access_check(&self) -> bool {
-        self.client.setup.borrow().serves_caller()
+        self.client.setup().serves_caller()
     }
 
     /// Waits for the listing of what the token may read, and for the relay's answer about each copy that it omits, for as long as a
@@ -115,9 +101,8 @@ impl<S: Shell> Workspace<S> {
         for name in &unlisted {
             client.update(|core| core.refresh(name.clone()));
         }
-        let unlisted = RefCell::new(unlisted);
+
         let step = || {
-            let mut unlisted = unlisted.borrow_mut();
             unlisted.retain(|name| {
                 let node = client.node();
                 (node.workspace_entry(&self.prefix, name)).is_some_and(is_unlisted_copy)
@@ -148,7 +133,7 @@ impl<S: Shell> Workspace<S> {
 
     /// Returns whether the app must not read a stored copy, because the relay refuses the document to the caller's token.
     pub fn withholds(&self, name: &DocumentName) -> bool {
-        self.client.setup.borrow().serves_caller()
+        self.client.setup().serves_caller()
             && self.client.core().knowledge(&self.prefix, name) == Knowledge::Revoked
     }
 }

@@ -14,7 +14,7 @@ impl<S: Shell> Driver<S> {
         if let Command::Export { document, link, .. } = &command {
             let document = self.relay_of(*link).and(self.document(document));
             if let Some(document) = document
-                && let Some(held) = &mut *document.held_exports.borrow_mut()
+                && let Some(held) = &mut document.state_mut().held_exports
             {
                 return held.push(command);
             }
@@ -67,14 +67,14 @@ impl<S: Shell> Driver<S> {
                 if self.options.settings.has_relay && Delta::is_erasing(&delta) {
                     document.erase_from_entries(&delta);
                 }
-                if document.persistent.get() {
+                if document.is_persistent() {
                     let (delta, from, to) = (&delta, &from, &to);
                     document.store_record(Write::Delta { delta, from, to });
                 }
                 if is_unsent {
                     document.store_outbox_entry();
                 }
-                if document.persistent.get() && self.sends_first() {
+                if document.is_persistent() && self.sends_first() {
                     // Other tabs hear of the change when it is stored.
                     self.mark_dirty(&document.name);
                 } else if self.core().sends_unstored(&document.name) {
@@ -98,7 +98,7 @@ impl<S: Shell> Driver<S> {
             Command::StoreComparison(state) => {
                 if shell.is_connected() {
                     self.store_acks();
-                    let owner = self.setup.borrow().owner();
+                    let owner = self.setup().owner();
                     shell.store_record(owner, Record::Comparison(state));
                 }
             }
@@ -153,7 +153,7 @@ impl<S: Shell> Driver<S> {
                     return;
                 };
                 if self.relay_of(*link).is_some() {
-                    document.has_synced.set(true);
+                    document.state_mut().has_synced = true;
                     document.on(Stage::Synced);
                     document.verify_leased_id();
                     document.store_origin();
@@ -180,7 +180,7 @@ impl<S: Shell> Driver<S> {
             Notice::Event(NodeEvent::Lent { document, last }) => self.on_lent(document, *last),
             Notice::Event(NodeEvent::RelayVersion { document, .. }) => self.repeat_report(document),
             Notice::Event(NodeEvent::Uploaded { ticket, documents }) => {
-                self.batches.on_answer(*ticket, documents);
+                self.batches.borrow_mut().on_answer(*ticket, documents);
             }
             Notice::Event(NodeEvent::ErasureCrossed { document, version }) => {
                 if let Some(document) = self.document(document) {
@@ -198,7 +198,10 @@ impl<S: Shell> Driver<S> {
             }
             Notice::Event(NodeEvent::Liveness) => self.emit_all(&Event::Status),
             Notice::Event(NodeEvent::LoginAccepted { link }) if self.options.confirms_refusals => {
-                self.on_login_accepted(*link);
+                let has_token_source = || self.shell().has_token_source();
+                self.core_mut()
+                    .connection
+                    .on_login_accepted(*link, &has_token_source);
             }
             Notice::Event(
                 NodeEvent::Access { document, .. }
@@ -206,7 +209,7 @@ impl<S: Shell> Driver<S> {
                 | NodeEvent::Replication { document },
             ) => {
                 if self.node().access(document).is_some() {
-                    self.revocations.spared.borrow_mut().remove(document);
+                    self.core_mut().revocations.spared.remove(document);
                 }
                 if let Some(document) = self.document(document) {
                     document.repair_soon();

@@ -8,7 +8,7 @@ impl<S: Shell> Driver<S> {
     /// Reads the stored state, or lists the copies for a state and for whether it is the device's first.
     pub(super) fn read_for_comparison(&self, listing: Option<(ComparisonState, bool)>) {
         let client = self.retain();
-        let user = self.setup.borrow().destination().user;
+        let user = self.setup().destination().user;
         self.spawn(async move {
             // A relay can answer before the storage is open.
             client.started().await;
@@ -28,7 +28,7 @@ impl<S: Shell> Driver<S> {
             };
             let has_outbox = client.options.has_outbox();
             let is_complete = client.write_failure().is_none() || !client.options.outlives_storage;
-            if client.setup.borrow().destination().user == user {
+            if client.setup().destination().user == user {
                 client.update(|core| match (result, listing) {
                     // Reading the outbox or a document fails too, and reports the cause.
                     (Err(_), _) => core.comparison_failed(client.now()),

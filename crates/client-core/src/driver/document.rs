@@ -1,6 +1,6 @@
 //! The driver's state of an open document, and the status that the app sees.
 
-use std::cell::{Cell, Ref, RefCell};
+use std::cell::{Ref, RefCell, RefMut};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
@@ -23,55 +23,77 @@ pub struct Document<S: Shell> {
     pub name: DocumentName,
     /// The client.
     pub client: Rc<S>,
-    /// The user whose copy this is.
-    pub owner: RefCell<Owner>,
-    /// Whether the document is stored on this device, rather than only in memory.
-    pub persistent: Cell<bool>,
     /// The replica IDs.
     pub ids: RefCell<Identity>,
     content: Weak<S::Content>,
-    /// Whether the document is open without a [`Shell::Handle`].
-    pub(super) is_background: Cell<bool>,
-    /// What opening the document needs, until it is opened.
-    pub(super) draft: RefCell<Option<Draft>>,
-    pub(super) is_open: Cell<bool>,
+    state: RefCell<Instance<S::Error>>,
     /// The core's progress when the document was closed.
     pub(super) last_progress: RefCell<Progress>,
-    /// Whether the next open in this process must learn which replica IDs were used. A background document rarely writes.
-    pub(super) remembers_ids: Cell<bool>,
-    /// Whether the app waited for a sync before its first edit. If not, a borrowed ID would come too late, so the process keeps its own.
-    pub(super) can_borrow_id: Cell<bool>,
-    /// Whether the document has synced with a relay since it was opened.
-    pub(super) has_synced: Cell<bool>,
-    /// Whether the storage says that the document has synced while it was empty.
-    pub(super) has_synced_empty: Cell<bool>,
-    /// Whether the app's call has opened the document just now, so that a relay's first answer is newer than that call.
-    pub(super) is_just_opened: Cell<bool>,
+}
+
+/// What an open document knows of its stored copy. A background document takes it over to finish the upload.
+#[derive(Default)]
+pub(super) struct CopyState {
+    /// The user whose copy this is.
+    pub(super) owner: Owner,
     /// Whether the copy's metadata is stored or queued.
-    pub(super) has_metadata: Cell<bool>,
+    pub(super) has_metadata: bool,
     /// Whether the acknowledgements have changed since they were queued.
-    pub(super) acks_due: Cell<bool>,
+    pub(super) acks_due: bool,
     /// Whether that change has withdrawn some.
-    pub(super) has_withdrawal: Cell<bool>,
-    /// Whether a merge has called for a [repair](super::repair) that has not been made yet.
-    pub(super) needs_repair: Cell<bool>,
-    /// Whether that repair is scheduled.
-    pub(super) is_repairing: Cell<bool>,
-    /// The system time of the last search for [old hidden edits](super::hidden_edits).
-    pub(super) hidden_search_ms: Cell<u64>,
+    pub(super) has_withdrawal: bool,
     /// The keys of the stored outbox entries whose changes this document contains.
-    pub(super) outbox: RefCell<Vec<Rc<str>>>,
+    pub(super) outbox: Vec<Rc<str>>,
     /// The keys of such entries for other relays. Only an acknowledgement ends them, and this client needs an entry of its own too.
-    pub(super) foreign_entries: RefCell<Vec<Rc<str>>>,
+    pub(super) foreign_entries: Vec<Rc<str>>,
     /// The origin that this client last read or wrote.
-    pub(super) origin: RefCell<Option<Destination>>,
+    pub(super) origin: Option<Destination>,
+}
+
+/// The state of one instance of a document, from its loading until it is closed.
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
+pub(super) struct Instance<E> {
+    pub(super) copy: CopyState,
+    /// Whether the document is stored on this device, rather than only in memory.
+    pub(super) persistent: bool,
+    /// Whether the document is open without a [`Shell::Handle`].
+    pub(super) is_background: bool,
+    /// What opening the document needs, until it is opened.
+    pub(super) draft: Option<Draft>,
+    pub(super) is_open: bool,
+    /// Whether the next open in this process must learn which replica IDs were used. A background document rarely writes.
+    pub(super) remembers_ids: bool,
+    /// Whether the app waited for a sync before its first edit. If not, a borrowed ID would come too late, so the process keeps its own.
+    pub(super) can_borrow_id: bool,
+    /// Whether the document has synced with a relay since it was opened.
+    pub(super) has_synced: bool,
+    /// Whether the storage says that the document has synced while it was empty.
+    pub(super) has_synced_empty: bool,
+    /// Whether the app's call has opened the document just now, so that a relay's first answer is newer than that call.
+    pub(super) is_just_opened: bool,
+    /// Whether a merge has called for a [repair](super::repair) that has not been made yet.
+    pub(super) needs_repair: bool,
+    /// Whether that repair is scheduled.
+    pub(super) is_repairing: bool,
+    /// The system time of the last search for [old hidden edits](super::hidden_edits).
+    pub(super) hidden_search_ms: u64,
     /// The relay's state, while the unsent changes are being discarded.
-    pub(super) replacement: Cell<Option<Vec<u8>>>,
+    pub(super) replacement: Option<Vec<u8>>,
     /// The exports to relays that wait, while that state is being downloaded.
-    pub(super) held_exports: RefCell<Option<Vec<Command>>>,
+    pub(super) held_exports: Option<Vec<Command>>,
     pub(super) refusals: Refusals,
     /// What each refusal has done to this instance's changes, oldest first.
-    pub(super) outcomes: RefCell<Vec<Outcome<S::Error>>>,
+    pub(super) outcomes: Vec<Outcome<E>>,
+}
+
+impl<E> Instance<E> {
+    /// Leaves the responsibility for the stored copy to another instance.
+    pub(super) fn hand_over(&mut self, next: &mut Self) {
+        next.copy = std::mem::take(&mut self.copy);
+        self.copy.owner.clone_from(&next.copy.owner);
+        self.copy.has_metadata = next.copy.has_metadata;
+        next.refusals.may_be_listed = std::mem::take(&mut self.refusals.may_be_listed);
+    }
 }
 
 /// A document's connection and sync state.
@@ -88,7 +110,7 @@ pub struct DocumentStatus<E> {
     pub saved: [bool; 3],
     /// The number of changes to upload, or to store if there is no relay.
     pub unsaved: u64,
-    /// Whether edits are stored: the document is [persistent](Document::persistent), and the client is not [outdated](super::Driver::outdated).
+    /// Whether edits are stored: the document is [persistent](Document::is_persistent), and the client is not [outdated](super::Driver::outdated).
     pub persistent: bool,
     /// Whether the document has the connected relay's changes.
     pub synced: bool,
@@ -110,36 +132,56 @@ impl<S: Shell> Document<S> {
         ids: Identity,
         is_background: bool,
     ) -> Self {
+        let state = Instance {
+            copy: CopyState::default(),
+            persistent: true,
+            is_background,
+            draft: None,
+            is_open: false,
+            remembers_ids: true,
+            can_borrow_id: false,
+            has_synced: false,
+            has_synced_empty: false,
+            is_just_opened: false,
+            needs_repair: false,
+            is_repairing: false,
+            hidden_search_ms: 0,
+            replacement: None,
+            held_exports: None,
+            refusals: Refusals::default(),
+            outcomes: Vec::new(),
+        };
         Self {
             name,
             client,
-            owner: RefCell::default(),
-            persistent: Cell::new(true),
             ids: RefCell::new(ids),
             content,
-            is_background: Cell::new(is_background),
-            draft: RefCell::default(),
-            is_open: Cell::new(false),
+            state: RefCell::new(state),
             last_progress: RefCell::default(),
-            remembers_ids: Cell::new(true),
-            can_borrow_id: Cell::new(false),
-            has_synced: Cell::new(false),
-            has_synced_empty: Cell::new(false),
-            is_just_opened: Cell::new(false),
-            has_metadata: Cell::new(false),
-            acks_due: Cell::new(false),
-            has_withdrawal: Cell::new(false),
-            needs_repair: Cell::new(false),
-            is_repairing: Cell::new(false),
-            hidden_search_ms: Cell::new(0),
-            outbox: RefCell::default(),
-            foreign_entries: RefCell::default(),
-            origin: RefCell::default(),
-            replacement: Cell::new(None),
-            held_exports: RefCell::default(),
-            refusals: Refusals::default(),
-            outcomes: RefCell::default(),
         }
+    }
+
+    pub(super) fn state(&self) -> Ref<'_, Instance<S::Error>> {
+        self.state.borrow()
+    }
+
+    pub(super) fn state_mut(&self) -> RefMut<'_, Instance<S::Error>> {
+        self.state.borrow_mut()
+    }
+
+    /// Returns the user whose copy this is.
+    pub fn owner(&self) -> Owner {
+        self.state().copy.owner.clone()
+    }
+
+    /// Returns whether the document is stored on this device, rather than only in memory.
+    pub fn is_persistent(&self) -> bool {
+        self.state().persistent
+    }
+
+    /// Keeps all further changes from the stored copy.
+    pub fn stop_storing(&self) {
+        self.state_mut().persistent = false;
     }
 
     /// Returns the shell's document that owns this state.
@@ -149,22 +191,22 @@ impl<S: Shell> Document<S> {
 
     /// Returns whether this instance of the document still syncs.
     pub fn is_open(&self) -> bool {
-        self.is_open.get()
+        self.state().is_open
     }
 
     /// Returns whether the document is open only for the client's own work.
     pub fn is_background(&self) -> bool {
-        self.is_background.get()
+        self.state().is_background
     }
 
     /// Returns whether the document has a stored copy that the client can write to.
     pub fn is_stored(&self) -> bool {
-        self.persistent.get() && self.client.is_connected()
+        self.is_persistent() && self.client.is_connected()
     }
 
     /// Returns whether the stored copy exists, or its first records are queued.
     pub fn has_metadata(&self) -> bool {
-        self.has_metadata.get()
+        self.state().copy.has_metadata
     }
 
     /// Returns how far the document is stored and synced.
@@ -186,7 +228,7 @@ impl<S: Shell> Document<S> {
 
     /// Passes a local delta to the protocol, which stores and then sends it.
     pub fn submit_local(&self, delta: Arc<[u8]>) {
-        if let Some(draft) = &mut *self.draft.borrow_mut() {
+        if let Some(draft) = &mut self.state_mut().draft {
             return draft.deltas.push(delta);
         }
         self.note_edit(&delta);
@@ -197,9 +239,7 @@ impl<S: Shell> Document<S> {
     /// Returns whether a local delta need not be encoded, because the document is not stored, and has neither a peer nor a relay.
     /// A relay may need the commits one by one.
     pub fn is_alone(&self) -> bool {
-        !(self.persistent.get()
-            || self.client.options.settings.has_relay
-            || self.client.has_links())
+        !(self.is_persistent() || self.client.options.settings.has_relay || self.client.has_links())
     }
 
     /// Reports the new version of a document that [is alone](Self::is_alone).
@@ -273,7 +313,7 @@ impl<S: Shell> Document<S> {
     /// Returns the status.
     pub fn status(&self) -> DocumentStatus<S::Error> {
         // A closed document emits no further status, so its status must not follow the connection.
-        let is_closed = !self.is_open() && self.draft.borrow().is_none();
+        let is_closed = !self.is_open() && self.state().draft.is_none();
         let (state, peers) = match self.client.connectivity() {
             (State::Local, _) if is_closed => (State::Local, 0),
             _ if is_closed => (State::Offline, 0),
@@ -308,7 +348,7 @@ impl<S: Shell> Document<S> {
                 is_saved(Level::Replicated),
             ],
             unsaved: if is_local { unstored } else { self.unsent() },
-            persistent: self.persistent.get() && self.client.outdated().is_none(),
+            persistent: self.is_persistent() && self.client.outdated().is_none(),
             synced,
             loaded,
             access: if is_local {

@@ -48,14 +48,14 @@ fn is_plain(delta: &[u8]) -> bool {
 impl<S: Shell> Document<S> {
     /// Returns whether the document is loaded, and has not been opened.
     pub fn is_draft(&self) -> bool {
-        self.draft.borrow().is_some()
+        self.state().draft.is_some()
     }
 
     /// Commits a draft's edits, and returns whether it can do without being opened.
     pub fn stays_draft(&self) -> bool {
         self.content().commit();
-        let draft = self.draft.borrow();
-        (draft.as_ref()).is_some_and(|it| it.is_plain && it.deltas.iter().all(|it| is_plain(it)))
+        (self.state().draft.as_ref())
+            .is_some_and(|it| it.is_plain && it.deltas.iter().all(|it| is_plain(it)))
     }
 
     /// Opens a draft for the app, which must [close](Self::close) it.
@@ -68,13 +68,13 @@ impl<S: Shell> Document<S> {
 
     /// Ends a draft without opening it.
     pub(super) fn discard_draft(&self) {
-        if self.draft.take().is_some() {
+        if self.state_mut().draft.take().is_some() {
             self.remember_ids();
         }
     }
 
     pub(super) fn has_draft_edits(&self) -> bool {
-        (self.draft.borrow().as_ref()).is_some_and(|it| !it.deltas.is_empty())
+        (self.state().draft.as_ref()).is_some_and(|it| !it.deltas.is_empty())
     }
 
     /// Lets the leased replica ID write, because a listing shows that the relay has this very version.
@@ -86,11 +86,11 @@ impl<S: Shell> Document<S> {
 
     /// Returns what a relay lacks of a draft, if an `Upload` message can carry that.
     pub(super) fn draft_upload(&self) -> Option<DocumentUpload> {
-        let (client, content, draft) = (&self.client, self.content(), self.draft.borrow());
-        let (draft, core) = (draft.as_ref()?, client.core());
+        let (client, content, state) = (&self.client, self.content(), self.state());
+        let (draft, core) = (state.draft.as_ref()?, client.core());
         let LocalCopy { version, acks, .. } = &draft.copy;
         let is_purged = core.is_listed_as_purged(&self.name)
-            || (self.origin.borrow().as_ref()).is_some_and(Destination::is_local);
+            || (self.state().copy.origin.as_ref()).is_some_and(Destination::is_local);
         let is_lost = core.doubts(&self.name)
             && (core.current_entry(&self.name)).is_some_and(|it| !it.is_listed());
         drop(core);
@@ -121,7 +121,7 @@ impl<S: Shell> Document<S> {
 
     /// Queues a draft's edits. The caller queues an outbox entry for them.
     pub(super) fn store_draft(&self) {
-        let deltas = self.draft.borrow_mut().as_mut().map(|draft| {
+        let deltas = self.state_mut().draft.as_mut().map(|draft| {
             draft.is_received = false;
             draft.deltas.clone()
         });
@@ -134,7 +134,7 @@ impl<S: Shell> Document<S> {
     /// Records that a draft's edits are durable.
     pub(super) fn on_draft_stored(&self) {
         let version = self.content().version().clone();
-        if let Some(draft) = &mut *self.draft.borrow_mut() {
+        if let Some(draft) = &mut self.state_mut().draft {
             draft.deltas.clear();
             draft.copy.version = version;
             let has_relay = self.client.options.settings.has_relay;
@@ -154,7 +154,7 @@ impl<S: Shell> Document<S> {
         drop(progress);
         self.store_metadata();
         self.delete_outbox_entries();
-        self.set_origin(client.origin());
+        self.set_origin(client.setup().origin());
         client.core_mut().uploaded_closed(&self.name);
         self.end_blocked();
     }

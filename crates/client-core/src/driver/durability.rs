@@ -1,18 +1,12 @@
 //! Keeps open documents in step with the storage: handles its events, retries failed writes, and rereads stored copies.
 
-use std::cell::{Cell, RefCell};
-use std::time::Duration;
-
 use driftwood_crdt::VersionVector;
-use driftwood_crdt::ordered::BTreeSet;
+
 use driftwood_sync::{DocumentName, Level};
 
 use super::io::{Content as _, Decoded, Event, Shell, Stage, StoredCopy};
-use super::{Document, Driver, Lease, Removal};
+use super::{Document, Driver, Removal};
 use crate::client::Core;
-
-/// The delay before the first repetition of a failed write. It doubles with each failure.
-const WRITE_RETRY_MIN: Duration = Duration::from_millis(500);
 
 /// What the shell's storage reports.
 pub enum StorageEvent<'a, E> {
@@ -30,65 +24,6 @@ pub enum StorageEvent<'a, E> {
     Emptied,
     /// A client has removed stored copies. Any queued writes to them were dropped.
     Removed(&'a dyn Removal),
-}
-
-pub(super) struct StorageState<S: Shell> {
-    /// Why the storage could not be opened.
-    pub(super) open_failure: RefCell<Option<S::Error>>,
-    /// See [`Driver::outdated`].
-    outdated: RefCell<Option<S::Error>>,
-    /// The delay before the last attempt to open it, and whether an attempt is planned or running.
-    pub(super) recovery: Cell<(Duration, bool)>,
-    /// Whether a failed read may have hidden unsent changes from the core, since the outbox was last read.
-    pub(super) hides_unsent: Cell<bool>,
-    /// The documents that were closed without having read their copy, until a workspace reports that copy.
-    pub(super) unread: RefCell<BTreeSet<DocumentName>>,
-    /// The documents that were closed while their writes were failing, until those succeed.
-    pub(super) unwritten: RefCell<BTreeSet<DocumentName>>,
-    /// The number of times that a document has closed.
-    pub(super) closings: Cell<u64>,
-    /// The documents that were stored while no other tab was linked, since the first suspension.
-    pub(super) unannounced: RefCell<BTreeSet<DocumentName>>,
-    /// The number of writes that have ever failed.
-    pub(super) failures: Cell<u32>,
-    /// The number of removals that the client has applied.
-    pub(super) removals: Cell<u32>,
-    /// The delay before the last failed write is repeated.
-    retry_delay: Cell<Duration>,
-    pub(super) lease: RefCell<Option<Lease<S::Lock>>>,
-    /// The lease of a suspended client. It only keeps other clients from the ID until its changes are stored.
-    pub(super) expired_lease: RefCell<Option<Lease<S::Lock>>>,
-}
-
-impl<S: Shell> Default for StorageState<S> {
-    fn default() -> Self {
-        Self {
-            open_failure: RefCell::default(),
-            outdated: RefCell::default(),
-            recovery: Cell::default(),
-            hides_unsent: Cell::default(),
-            unread: RefCell::default(),
-            unwritten: RefCell::default(),
-            closings: Cell::new(0),
-            unannounced: RefCell::default(),
-            failures: Cell::default(),
-            removals: Cell::default(),
-            retry_delay: Cell::default(),
-            lease: RefCell::default(),
-            expired_lease: RefCell::default(),
-        }
-    }
-}
-
-impl<S: Shell> StorageState<S> {
-    pub(super) fn write_retry_delay(&self) -> Duration {
-        self.retry_delay.get().max(WRITE_RETRY_MIN)
-    }
-
-    /// Returns whether a write has failed at least twice in a row.
-    pub(super) fn has_retry_failed(&self) -> bool {
-        self.retry_delay.get() > WRITE_RETRY_MIN
-    }
 }
 
 impl<S: Shell> Driver<S> {
@@ -116,9 +51,9 @@ impl<S: Shell> Driver<S> {
             }
             StorageEvent::Failed(error) => self.on_write_failure(&error),
             StorageEvent::Recovered => {
-                self.storage.retry_delay.take();
-                let written = self.storage.unwritten.take();
-                self.process.on_written(&self.setup.borrow(), &written);
+                self.core_mut().write_succeeded();
+                let written = std::mem::take(&mut self.core_mut().storage.unwritten);
+                self.process.on_written(&self.setup(), &written);
                 self.update(Core::storage_recovered);
                 // The documents that were closed meanwhile have their outbox entries now.
                 self.update(Core::upload);
@@ -136,23 +71,26 @@ impl<S: Shell> Driver<S> {
 
     /// Returns the error of a client whose storage a later release has upgraded. Such a client never stores anything again.
     pub fn outdated(&self) -> Option<S::Error> {
-        self.storage.outdated.borrow().clone()
+        self.core().storage.outdated.clone()
     }
 
     /// Makes the client [outdated](Self::outdated), and reports that once.
     pub(super) fn on_outdated(&self, error: &S::Error) {
-        if self.storage.outdated.replace(Some(error.clone())).is_none() {
+        if self
+            .core_mut()
+            .storage
+            .outdated
+            .replace(error.clone())
+            .is_none()
+        {
             self.emit_all(&Event::Storage(error.clone()));
             self.emit_all(&Event::Status);
         }
     }
 
     fn on_write_failure(&self, error: &S::Error) {
-        let (shell, storage) = (self.shell(), &self.storage);
-        storage.failures.set(storage.failures.get() + 1);
-        let delay = (storage.retry_delay.get() * 2).max(WRITE_RETRY_MIN);
-        (storage.retry_delay).set(delay.min(self.options.write_retry_max));
-        self.timers.write_retry.set(None);
+        let shell = self.shell();
+        self.core_mut().write_failed();
         if S::is_permanent(error) {
             self.on_outdated(error);
         } else {
@@ -182,7 +120,7 @@ impl<S: Shell> Driver<S> {
     /// Queues the whole of some open documents, because their copies are missing.
     pub(super) fn store_again(&self, selects: &dyn Fn(&Document<S>) -> bool) {
         let mut documents = self.documents();
-        documents.retain(|document| document.persistent.get() && selects(document));
+        documents.retain(|document| document.is_persistent() && selects(document));
         for document in &documents {
             document.store_snapshot();
             document.mark_all_unsent();
@@ -198,8 +136,8 @@ impl<S: Shell> Driver<S> {
     pub(super) fn flushed(&self, name: &DocumentName, version: &VersionVector) {
         self.note_written(name);
         // A resuming page repeats its failed writes before it has rejoined the other tabs.
-        if self.lifetime.suspensions.get() > 0 && !self.has_tab_link() {
-            self.storage.unannounced.borrow_mut().insert(name.clone());
+        if self.suspensions() > 0 && !self.has_tab_link() {
+            self.core_mut().storage.unannounced.insert(name.clone());
         }
         self.on_draft_flushed(name, version);
         // A background document can close before the changes that it received are stored.
@@ -252,7 +190,7 @@ impl<S: Shell> Document<S> {
         if !self.is_stored() || !client.complete_copies().await {
             return false;
         }
-        let owner = self.owner.borrow().clone();
+        let owner = self.owner();
         let Ok(mut copy) = client.read(&self.name, owner).await else {
             return false;
         };
@@ -274,7 +212,7 @@ impl<S: Shell> Document<S> {
             return false;
         }
         if !decoded.version.is_empty() {
-            self.has_metadata.set(true);
+            self.state_mut().copy.has_metadata = true;
         }
         if copy.metadata.is_some() {
             let acks = &copy.acks();
@@ -315,7 +253,7 @@ impl<S: Shell> Document<S> {
                 // Another client has removed the copy meanwhile.
                 return Ok(());
             }
-            let has_failed = client.storage.failures.get() > failures;
+            let has_failed = client.core().storage.failures > failures;
             if let Some(error) = client.write_failure().filter(|_| has_failed) {
                 return Err(error);
             }

@@ -24,7 +24,7 @@ impl<S: Shell> Document<S> {
         for edit in edits.into_iter().flatten() {
             if self.has_written(&edit) {
                 // The deletion may be a week old already, and the app needs time to offer the edit.
-                self.hidden_search_ms.set(self.now_ms());
+                self.state_mut().hidden_search_ms = self.now_ms();
                 content.emit(Event::EditHidden(edit));
             }
         }
@@ -35,12 +35,12 @@ impl<S: Shell> Document<S> {
     /// The document must have its peers' changes. Otherwise it could miss an undo of the deletion, and remove content that they show.
     pub(super) fn finds_old_hidden_edits(&self) -> bool {
         let now_ms = self.now_ms();
-        if now_ms.abs_diff(self.hidden_search_ms.get()) < SEARCH_INTERVAL_MS {
+        if now_ms.abs_diff(self.state().hidden_search_ms) < SEARCH_INTERVAL_MS {
             return false;
         }
         let found = (self.content()).with_doc(|doc| doc.has_old_hidden_edits(now_ms));
         if found.is_some() {
-            self.hidden_search_ms.set(now_ms);
+            self.state_mut().hidden_search_ms = now_ms;
         }
         found == Some(true)
     }

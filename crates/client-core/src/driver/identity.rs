@@ -40,10 +40,25 @@ impl<L> Lease<L> {
     }
 }
 
+pub(super) struct Leases<L> {
+    current: Option<Lease<L>>,
+    /// The lease of a suspended client. It only keeps other clients from the ID until its changes are stored.
+    expired: Option<Lease<L>>,
+}
+
+impl<L> Leases<L> {
+    pub(super) fn new(current: Option<Lease<L>>) -> Self {
+        Self {
+            current,
+            expired: None,
+        }
+    }
+}
+
 impl<S: Shell> Driver<S> {
     /// Returns the lease. A suspended client has none.
     pub fn current_lease(&self) -> Ref<'_, Option<Lease<S::Lock>>> {
-        self.storage.lease.borrow()
+        Ref::map(self.leases.borrow(), |it| &it.current)
     }
 
     /// Returns the leased ID.
@@ -60,12 +75,16 @@ impl<S: Shell> Driver<S> {
 
     /// Returns whether the client keeps other clients from a replica ID.
     pub fn holds_lease(&self) -> bool {
-        self.leased_id().is_some() || self.storage.expired_lease.borrow().is_some()
+        self.leased_id().is_some() || self.leases.borrow().expired.is_some()
     }
 
     pub(super) fn set_lease(&self, lease: Option<Lease<S::Lock>>) {
-        self.storage.lease.replace(lease);
-        self.storage.expired_lease.take();
+        self.leases.replace(Leases::new(lease));
+    }
+
+    pub(super) fn expire_lease(&self) {
+        let mut leases = self.leases.borrow_mut();
+        leases.expired = leases.current.take().or(leases.expired.take());
     }
 
     pub(super) fn random_id(&self) -> ReplicaId {
@@ -95,7 +114,7 @@ impl<S: Shell> Driver<S> {
     }
 
     pub(super) fn on_retired(&self, replica: ReplicaId) {
-        if let Some(lease) = &mut *self.storage.lease.borrow_mut() {
+        if let Some(lease) = &mut self.leases.borrow_mut().current {
             lease.is_retired |= lease.replica == replica;
         }
         self.pump();
@@ -116,7 +135,7 @@ impl<S: Shell> Driver<S> {
     /// Retires the leased ID, and moves all documents to another one at once. Otherwise each document that still used an ID
     /// which the relay has bound to another user would cause a disconnect.
     pub fn replace_lease(&self, forked: Option<DocumentName>) {
-        let (Some(lease), client) = (self.storage.lease.take(), self.shell()) else {
+        let (Some(lease), client) = (self.leases.borrow_mut().current.take(), self.shell()) else {
             return;
         };
         self.spawn(async move {
@@ -129,7 +148,7 @@ impl<S: Shell> Driver<S> {
     /// Leases an ID, and makes the open documents write under it. They first merge their stored copies, because the last holder
     /// of the ID may have stored changes.
     pub(super) async fn renew_lease(&self, wanted: Option<ReplicaId>) {
-        let (shell, suspensions) = (self.shell(), self.lifetime.suspensions.get());
+        let (shell, suspensions) = (self.shell(), self.suspensions());
         let documents = self.documents();
         let lease = if shell.is_connected() {
             shell.lease(wanted).await
@@ -137,8 +156,8 @@ impl<S: Shell> Driver<S> {
             Lease::for_session(self.random_id())
         };
         let (replica, mut copies) = (lease.replica, Vec::new());
-        for document in documents.iter().filter(|it| it.persistent.get()) {
-            let owner = document.owner.borrow().clone();
+        for document in documents.iter().filter(|it| it.is_persistent()) {
+            let owner = document.owner();
             let Ok(mut copy) = shell.read(&document.name, owner).await else {
                 continue;
             };
@@ -147,13 +166,13 @@ impl<S: Shell> Driver<S> {
             match shell.decode(salted(replica, salt), std::mem::take(&mut copy.records)) {
                 // A damaged record may hold changes under the leased ID.
                 Ok(decoded) if !decoded.is_damaged => {
-                    let resets = document.refusals.resets.get();
+                    let resets = document.state().refusals.resets;
                     copies.push((document, resets, salt, copy, decoded));
                 }
                 _ => {}
             }
         }
-        if self.is_suspended() || suspensions != self.lifetime.suspensions.get() {
+        if self.is_suspended() || suspensions != self.suspensions() {
             return;
         }
         let mut stale = self.documents();
@@ -161,7 +180,7 @@ impl<S: Shell> Driver<S> {
         self.set_lease(Some(lease));
         for (document, resets, salt, copy, decoded) in copies {
             // A later read may have applied a replacement of this copy.
-            if document.refusals.resets.get() == resets && document.merge_copy(copy, decoded) {
+            if document.state().refusals.resets == resets && document.merge_copy(copy, decoded) {
                 document.ids.borrow_mut().set_salt(salt);
                 document.ids.borrow_mut().use_lease(replica);
                 document.announce();
@@ -176,7 +195,7 @@ impl<S: Shell> Driver<S> {
 
     /// Offers a document the replica ID that a relay has lent, or else returns the ID.
     pub(super) fn on_lent(&self, name: &DocumentName, last: Dot) {
-        let document = self.document(name).filter(|it| !it.persistent.get());
+        let document = self.document(name).filter(|it| !it.is_persistent());
         if !document.is_some_and(|it| it.ids.borrow_mut().borrow(last, &it.version())) {
             self.core_mut().return_replica_id(name, last);
         }
@@ -192,7 +211,7 @@ impl<S: Shell> Driver<S> {
                 self.update(|core| core.return_replica_id(name, last));
             }
         };
-        for document in self.documents().iter().filter(|it| !it.persistent.get()) {
+        for document in self.documents().iter().filter(|it| !it.is_persistent()) {
             let mut ids = document.ids.borrow_mut();
             let loan = ids.take_loan();
             let own = ids.surrender(&document.version(), &|| self.random_id());
@@ -201,8 +220,9 @@ impl<S: Shell> Driver<S> {
             give(&document.name, loan);
             give(&document.name, own);
         }
-        let setup = self.setup.borrow().clone();
-        while let Some(name) = self.lifetime.pop_closed_in_memory() {
+        let setup = self.setup();
+        let pop = || self.core_mut().lifetime.pop_closed_in_memory();
+        while let Some(name) = pop() {
             give(&name, self.process.surrender_id(&setup, &name));
         }
     }
@@ -249,7 +269,7 @@ impl<S: Shell> Document<S> {
         let (content, mut ids) = (self.content(), self.ids.borrow_mut());
         let version = content.version();
         if version.get(ids.current()) == 0 {
-            self.can_borrow_id.set(true);
+            self.state_mut().can_borrow_id = true;
         }
         let verdict = ids.verify(self.client.leased_id(), &version);
         drop((ids, version));
@@ -284,18 +304,21 @@ impl<S: Shell> Document<S> {
     /// Remembers the replica IDs of a closing document.
     pub(super) fn remember_ids(&self) {
         let (client, content) = (&self.client, self.content());
-        if !self.remembers_ids.get() || client.options.shares_replica_id {
+        if !self.state().remembers_ids || client.options.shares_replica_id {
             return;
         }
-        let (setup, ids, version) = (client.setup.borrow(), self.ids.borrow(), content.version());
+        let (setup, ids, version) = (client.setup(), self.ids.borrow(), content.version());
         let previous = ids.close(&version);
-        let owner = self.owner.borrow();
-        let lacks_changes = self.persistent.get() && self.unsaved(Level::Local) > 0
+        let owner = self.owner();
+        let lacks_changes = self.is_persistent() && self.unsaved(Level::Local) > 0
             || client.locked_id().is_some() && previous.has_missing_changes();
         let copy = (&*setup, owner.as_deref(), &self.name);
         client.process.remember_ids(copy, previous, lacks_changes);
-        if !self.persistent.get() && self.can_borrow_id.get() && version.get(ids.current()) > 0 {
-            client.lifetime.add_closed_in_memory(self.name.clone());
+        if !self.is_persistent() && self.state().can_borrow_id && version.get(ids.current()) > 0 {
+            client
+                .core_mut()
+                .lifetime
+                .add_closed_in_memory(self.name.clone());
         }
     }
 }

@@ -25,6 +25,7 @@ use crate::account::Destination;
 use crate::command::Notice;
 use crate::comparison_state::ComparisonState;
 use crate::identity::Trust;
+pub use crate::origin::{CopyOrigin, KnownRelays};
 use crate::problem::MergeRefusal;
 use crate::progress::Acks;
 use crate::refused::{NewCopy, Plan, StoredCommits};
@@ -259,29 +260,6 @@ pub struct Found<R> {
     pub own: StoredCopy<R>,
     /// Whether that owner is a user, and there is a guest copy too.
     pub has_guest_copy: bool,
-}
-
-/// The relays that a user's copies may belong to. A string of addresses has the form of [`Destination::relays`].
-#[derive(Default)]
-pub struct KnownRelays {
-    /// The addresses that have answered, with the [epochs](ComparisonState::epochs) that they stated.
-    pub met: Vec<(String, Vec<u64>)>,
-    /// The prefix and the addresses of each stored listing.
-    pub listings: Vec<(String, String)>,
-    /// The addresses whose copies this client's relays may have; see [`Record::Related`].
-    pub related: Vec<String>,
-}
-
-/// The stored facts that show which relays a copy belongs to.
-pub struct CopyOrigin {
-    /// The document.
-    pub name: DocumentName,
-    /// See [`StoredCopy::origin`].
-    pub origin: Option<Destination>,
-    /// Where its unsent changes go.
-    pub outbox: Vec<Destination>,
-    /// The version that a relay has acknowledged.
-    pub acknowledged: VersionVector,
 }
 
 /// The result of [`Storage::decode`].

@@ -4,63 +4,26 @@
 //! client therefore stores its changes and gives up the ID. On resuming it leases an ID and rereads the stored copies before it
 //! writes under that ID. Edits in between use a private ID.
 
-use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use driftwood_crdt::ordered::BTreeSet;
-use driftwood_sync::DocumentName;
-
 use super::io::{Content as _, HostEvent, Shell};
-use super::retained::RECENT_IDS;
-use super::{Driver, Lease};
+
+use super::{Driver, Lease, State};
 use crate::client::Core;
-
-#[derive(Default)]
-pub(super) struct Lifetime {
-    /// The number of holds on the client, such as documents that are open or being opened.
-    holders: Cell<usize>,
-    /// Whether background uploads or downloads have one of the holds.
-    works_in_background: Cell<bool>,
-    has_started: Cell<bool>,
-    is_suspended: Cell<bool>,
-    /// How often the client has been suspended.
-    pub(super) suspensions: Cell<u32>,
-    has_ended: Cell<bool>,
-    /// The number of running calls of [`Driver::upload_volatile`].
-    pub(super) volatile_uploads: Cell<usize>,
-    /// See [`Driver::note_unsent_files`].
-    pub(super) has_unsent_files: Cell<bool>,
-    /// The documents that were closed without being stored. Their replica IDs go back to the relay when the client ends.
-    closed_in_memory: RefCell<BTreeSet<DocumentName>>,
-}
-
-impl Lifetime {
-    pub(super) fn add_closed_in_memory(&self, name: DocumentName) {
-        let mut names = self.closed_in_memory.borrow_mut();
-        if names.len() >= 2 * RECENT_IDS {
-            names.pop_first();
-        }
-        names.insert(name);
-    }
-
-    pub(super) fn pop_closed_in_memory(&self) -> Option<DocumentName> {
-        self.closed_in_memory.borrow_mut().pop_first()
-    }
-}
 
 impl<S: Shell> Driver<S> {
     /// Dials the relays, opens the storage and leases a replica ID. After a failure, the client has shut down.
     pub async fn start(&self) -> Result<(), S::Error> {
         let shell = self.shell();
         self.inherit_switch();
-        let restart = self.setup.borrow().restart;
+        let restart = self.setup().restart;
         match restart {
-            Some(restart) => self.lifetime.has_unsent_files.set(restart.has_unsent_files),
+            Some(restart) => self.core_mut().lifetime.has_unsent_files = restart.has_unsent_files,
             // Dial first, so that the relay's handshake runs while the storage is being opened.
             None => self.dial_relays(),
         }
-        let is_stored = !self.setup.borrow().memory;
+        let is_stored = !self.setup().memory;
         if is_stored {
             match self.connect_storage(Duration::ZERO).await {
                 Ok(()) => self.store_user(),
@@ -69,7 +32,7 @@ impl<S: Shell> Driver<S> {
                     self.end();
                     return Err(error);
                 }
-                Err(error) => drop(self.storage.open_failure.replace(Some(error))),
+                Err(error) => self.core_mut().storage.open_failure = Some(error),
             }
         }
         let lease = if restart.is_some() {
@@ -82,64 +45,93 @@ impl<S: Shell> Driver<S> {
             Lease::for_session(self.random_id())
         };
         self.set_lease(Some(lease));
-        self.lifetime.has_started.set(true);
+        self.core_mut().lifetime.has_started = true;
         self.activity.wake();
         Ok(())
     }
 
     /// Waits until the client has opened its storage, or has failed to.
     pub(super) async fn started(&self) {
-        while !self.lifetime.has_started.get() && !self.has_ended() {
+        while !self.core().lifetime.has_started && !self.has_ended() {
             self.next_event().await;
         }
     }
 
     /// Keeps the client running until [`Self::release`].
     pub fn retain(&self) -> Rc<S> {
-        let holders = &self.lifetime.holders;
-        holders.set(holders.get() + 1);
+        self.core_mut().lifetime.holders += 1;
         self.shell()
     }
 
     /// Drops one hold on the client. The last one shuts it down.
     pub fn release(&self) {
-        let holders = &self.lifetime.holders;
-        holders.set(holders.get() - 1);
-        if holders.get() == 0 {
+        if self.core_mut().lifetime.release() {
             self.end();
         }
     }
 
     /// Returns whether the client has shut down.
     pub fn has_ended(&self) -> bool {
-        self.lifetime.has_ended.get()
+        self.core().lifetime.has_ended
     }
 
     /// Returns whether the client is suspended or has shut down.
     pub fn is_suspended(&self) -> bool {
-        self.lifetime.is_suspended.get()
+        self.core().lifetime.is_suspended
     }
 
-    /// Keeps the connection open for background work, even without open documents. A client that follows its documents runs
-    /// until its shell ends it.
+    /// Returns how often the client has been suspended.
+    pub(super) fn suspensions(&self) -> u32 {
+        self.core().lifetime.suspensions
+    }
+
+    /// Keeps the connection open for background work, even without open documents.
     pub(super) fn hold_for_background_work(&self) {
-        let is_needed = self.options.has_outbox()
-            && !self.has_ended()
-            && self.may_reach_relay()
-            && self.core().has_background_work();
-        if self.lifetime.works_in_background.replace(is_needed) == is_needed {
-            return;
-        }
-        if is_needed {
+        let change = self.core_mut().review_background_hold();
+        if change == Some(true) {
             self.retain();
-        } else {
+        } else if change == Some(false) {
             let client = self.shell();
             self.spawn(async move { client.release() });
         }
     }
 
+    /// Reports that attachments stay unsent because no relay can be reached. That holds until the next upload round.
+    pub fn note_unsent_files(&self) {
+        self.core_mut().lifetime.has_unsent_files = true;
+    }
+
+    /// Starts an upload round if anything is unsent. For a setup with a [`Restart`](super::Restart), call it after [`Self::start`], and then
+    /// release the client.
+    pub async fn upload_outbox(&self) {
+        self.observe_outbox(true).await;
+        if self.core().has_uploads() {
+            self.dial_relays();
+            self.update(Core::upload);
+        }
+    }
+
+    /// Looks for the unsent changes of earlier sessions, because only a connected client runs upload rounds.
+    pub(super) fn on_first_attempt_failed(&self) {
+        if !self.is_suspended() && self.core().may_restart() && !self.core().has_uploads() {
+            let client = self.shell();
+            self.spawn(async move {
+                client.started().await;
+                if !client.has_ended() {
+                    client.retain().observe_outbox(true).await;
+                    client.release();
+                }
+            });
+        }
+    }
+
     fn end(&self) {
-        let next = self.next_setup().map(Box::new);
+        let may_log_in = self.connectivity().0 != State::Refused || self.shell().has_token_source();
+        let next = self
+            .core()
+            .next_setup()
+            .filter(|_| may_log_in)
+            .map(Box::new);
         self.end_burst();
         self.review_burst(&self.shell());
         self.shell().commit();
@@ -147,19 +139,19 @@ impl<S: Shell> Driver<S> {
             // A read of the outbox must find the last writes, which would otherwise wait for a running transaction.
             self.commit_unless_failing();
         }
-        self.lifetime.has_ended.set(true);
+        self.core_mut().lifetime.has_ended = true;
         self.return_ids();
         self.disconnect_relays();
         self.shell().on(HostEvent::End(next));
-        self.process.end_scope(&self.setup.borrow());
-        self.lifetime.is_suspended.set(true);
+        self.process.end_scope(&self.setup());
+        self.core_mut().lifetime.is_suspended = true;
         self.schedule_timer();
         self.settle_suspension();
     }
 
     /// Starts to store everything, stops writing under the leased ID, and disconnects from the relays.
     pub fn suspend(&self) {
-        let (shell, lifetime) = (self.shell(), &self.lifetime);
+        let shell = self.shell();
         self.open_drafts();
         for document in self.documents() {
             document.commit();
@@ -170,12 +162,10 @@ impl<S: Shell> Driver<S> {
         self.store_acks();
         // The next client to lease this replica ID must read the changes that were made under it.
         shell.commit_now();
-        lifetime.is_suspended.set(true);
-        lifetime.suspensions.set(lifetime.suspensions.get() + 1);
+        self.core_mut().lifetime.is_suspended = true;
+        self.core_mut().lifetime.suspensions += 1;
         shell.on(HostEvent::UnstorableChange);
-        if let Some(lease) = self.storage.lease.take() {
-            self.storage.expired_lease.replace(Some(lease));
-        }
+        self.expire_lease();
         self.return_ids();
         self.disconnect_relays();
         self.settle_suspension();
@@ -195,7 +185,7 @@ impl<S: Shell> Driver<S> {
     /// Undoes [`Self::suspend`]. The shell must keep other clients from the previous ID if changes under it are still unstored.
     pub fn resume(&self) {
         let client = self.shell();
-        self.lifetime.is_suspended.set(false);
+        self.core_mut().lifetime.is_suspended = false;
         // Space may have been freed, and the next scheduled retry of a failed write may be far off.
         client.commit_now();
         client.rejoin_tabs();

@@ -3,54 +3,13 @@
 //! Each wait lasts only while a relay can answer. It ends without an error if the client is offline or refused, or if the relay
 //! stays silent. The status then shows that nothing has loaded.
 
-use std::cell::Cell;
-use std::time::Duration;
-
 use driftwood_sync::{DocumentName, Liveness};
 
 use super::io::{Content as _, Shell};
 use super::{Document, Driver, State, Workspace};
 use crate::client::Core;
+use crate::client::answers::{Observation, RelayWait};
 use crate::workspace::Knowledge;
-
-/// Time is counted in ticks, so that a blocked thread, which hears nothing, does not count as a silent relay.
-const TICK: Duration = Duration::from_millis(500);
-/// The ticks without a message that end a wait.
-const SILENT_TICKS: i32 = 4;
-/// The same during a new link's handshake and once a download has begun, because one message can take seconds on a slow link.
-const SILENT_DOWNLOAD_TICKS: i32 = 10;
-/// The ticks without progress that end a wait, although the relay sends other messages.
-const IDLE_TICKS: u32 = 40;
-
-#[derive(Default)]
-pub(super) struct Answers {
-    /// The number of connections and messages from relays.
-    heard: Cell<u32>,
-    /// Whether a wait has ended in silence, and nothing has been heard or attempted since.
-    is_silent: Cell<bool>,
-    /// The number of checks of the connections that waits have started, and how many of them have ended.
-    checks_started: Cell<u64>,
-    checks_ended: Cell<u64>,
-    /// The first check that follows the answers to all documents that were closed before theirs arrived.
-    check_after_closes: Cell<u64>,
-}
-
-impl Answers {
-    /// Restarts the count of silence, because a relay has sent something or a new attempt to connect begins.
-    pub(super) fn hear(&self) {
-        self.heard.set(self.heard.get().wrapping_add(1));
-        self.is_silent.set(false);
-    }
-
-    /// Records that a document closes while a relay's answer is on its way, which its next instance could take for its own.
-    pub(super) fn abandon(&self) {
-        self.check_after_closes.set(self.checks_started.get() + 1);
-    }
-
-    fn may_be_abandoned(&self) -> bool {
-        self.checks_ended.get() < self.check_after_closes.get()
-    }
-}
 
 /// The state of the thing that a wait is for.
 pub(super) enum Step {
@@ -61,66 +20,45 @@ pub(super) enum Step {
 
 impl<S: Shell> Driver<S> {
     /// Waits until `step` is done, or no relay can be expected to answer.
-    pub(super) async fn while_relay_answers(&self, step: impl Fn() -> Step) {
-        let (shell, answers) = (self.shell(), &self.answers);
-        let (mut seen, mut due) = (None, shell.now() + TICK);
-        let (mut silent_ticks, mut idle_ticks) = (0, 0);
-        let cuts = self.connection.cuts.get();
+    pub(super) async fn while_relay_answers(&self, mut step: impl FnMut() -> Step) {
+        let (shell, cuts) = (self.shell(), self.core().connection.cuts);
+        let mut wait = RelayWait::new(shell.now());
         while let Step::Pending(progress) = step() {
             self.redial_if_cut(cuts);
-            if seen.is_none() {
+            if wait.is_new() {
                 self.end_backoff();
             }
             // The token function may replace an expired token at once.
             let may_retry =
-                self.login_retry_deadline().is_some() && !self.connection.has_token_failed.get();
+                self.login_retry_deadline().is_some() && !self.core().connection.has_token_failed;
             // Successive calls wait only once for a connection that does not come up.
-            let is_stalled = answers.is_silent.get() && self.connectivity().0 != State::Online;
+            let is_stalled =
+                self.core().answers.is_silent && self.connectivity().0 != State::Online;
             if !(self.may_reach_relay() || may_retry) || is_stalled || self.is_suspended() {
                 return;
             }
-            let now = shell.now();
-            let heard = answers.heard.get().wrapping_add(shell.handshake_steps());
-            if now >= due {
-                (due, silent_ticks, idle_ticks) = (now + TICK, silent_ticks + 1, idle_ticks + 1);
-            }
-            if let Some((heard_before, progress_before)) = seen.replace((heard, progress)) {
-                if (heard_before, progress_before) != (heard, progress) {
-                    // The tick that is running has not been silent.
-                    silent_ticks = -1;
-                }
-                if progress_before != progress {
-                    idle_ticks = 0;
-                }
-            }
-            if self.awaits_token() {
-                silent_ticks = 0;
-            }
-            let limit = match progress {
-                0 if !self.is_in_handshake() => SILENT_TICKS,
-                _ => SILENT_DOWNLOAD_TICKS,
+            let seen = Observation {
+                now: shell.now(),
+                progress,
+                handshake_steps: shell.handshake_steps(),
+                awaits_token: self.awaits_token(),
             };
-            if silent_ticks >= limit || idle_ticks >= IDLE_TICKS {
-                return answers.is_silent.set(silent_ticks >= limit);
+            if !self.core_mut().keeps_waiting(&mut wait, seen) {
+                return;
             }
-            self.next_event_until(due).await;
+            self.next_event_until(wait.due).await;
         }
     }
 
     /// Returns a function that tells whether the news that the relays have now has arrived. A relay delays the news of changes, and
     /// sends it before it answers a check. Overlapping waits share their checks.
     fn news(&self) -> impl Fn() -> bool + '_ {
-        let answers = &self.answers;
-        let needed = answers.checks_started.get() + 1;
+        let needed = self.core().answers.next_check();
         move || {
-            if self.liveness() == Liveness::Confirmed {
-                answers.checks_ended.set(answers.checks_started.get());
-                if answers.checks_ended.get() < needed {
-                    answers.checks_started.set(needed);
-                    self.update(Core::check_links);
-                }
+            if self.liveness() == Liveness::Confirmed && self.core_mut().answers.confirm(needed) {
+                self.update(Core::check_links);
             }
-            answers.checks_ended.get() >= needed
+            self.core().answers.has_checked(needed)
         }
     }
 }
@@ -138,9 +76,9 @@ impl<S: Shell> Document<S> {
     pub async fn download(&self, is_cancelled: &dyn Fn() -> bool) {
         let (client, name) = (&self.client, &self.name);
         // An answer to a request from before this call says nothing about the changes that are on their way.
-        let is_old = !self.is_just_opened.take()
+        let is_old = !std::mem::take(&mut self.state_mut().is_just_opened)
             || client.node().is_synced(name)
-            || client.answers.may_be_abandoned();
+            || client.core().answers.may_be_abandoned();
         let has_news = is_old.then(|| client.news());
         let step = || {
             if !self.is_open() || is_cancelled() {

@@ -11,7 +11,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use driftwood_sync::{DocumentName, Input, Time, Token};
+use driftwood_sync::{DocumentName, Input, Token};
 
 use super::io::{Content as _, Event, Found, Shell, StoredCopy, Write};
 use super::{Document, Driver, Error, Login, Owner};
@@ -28,16 +28,9 @@ type ReadCopy<S> = (
 );
 
 impl<S: Shell> Driver<S> {
-    /// Returns when the token expires by this device's clock.
-    fn token_expiry(&self) -> Option<Time> {
-        let setup = self.setup.borrow();
-        let login = setup.login.as_ref()?;
-        Some(Time::default() + login.expires?.since(Time::default() + login.clock_lag))
-    }
-
     /// Connects to a relay once the token function has answered. A valid token is used if the answer is slow.
     pub fn dialling(&self, relay: usize) {
-        let (client, setup) = (self.shell(), self.setup.borrow());
+        let (client, setup) = (self.shell(), self.setup());
         let (awaits_login, has_login) = (setup.awaits_login, setup.login.is_some());
         drop(setup);
         if awaits_login {
@@ -47,6 +40,7 @@ impl<S: Shell> Driver<S> {
             return client.connect(relay);
         }
         let is_unexpired = self
+            .core()
             .token_expiry()
             .is_none_or(|it| it > client.system_time());
         let is_valid = has_login && is_unexpired && self.refusal().is_none();
@@ -74,8 +68,8 @@ impl<S: Shell> Driver<S> {
     /// Considers the token with which another document was opened. It replaces the current token if it expires later, or if the
     /// connection has no token or is being refused.
     pub fn offer_login(&self, login: Login) {
-        let lacks_login = self.setup.borrow().lacks_login();
-        let expires = self.setup.borrow().login.as_ref().and_then(|it| it.expires);
+        let lacks_login = self.setup().lacks_login();
+        let expires = self.setup().login.as_ref().and_then(|it| it.expires);
         if lacks_login || login.expires > expires || self.refusal().is_some() {
             self.set_login(login);
         }
@@ -83,12 +77,12 @@ impl<S: Shell> Driver<S> {
 
     /// Uses a token that the app has chosen from now on, for all documents of this client.
     pub fn set_login(&self, login: Login) {
-        self.connection.has_token_failed.set(false);
+        self.core_mut().connection.has_token_failed = false;
         if self.holds_login(&login) {
             return self.emit_all(&Event::Status);
         }
-        self.connection.tolerates_refusal.set(true);
-        let is_new = (self.setup.borrow().login.as_ref()).is_none_or(|it| it.token != login.token);
+        self.core_mut().connection.tolerates_refusal = true;
+        let is_new = (self.setup().login.as_ref()).is_none_or(|it| it.token != login.token);
         self.use_login(login, true);
         if is_new {
             // The relay may ask the app's server for the rights, so equal grants say nothing.
@@ -98,7 +92,7 @@ impl<S: Shell> Driver<S> {
     }
 
     pub(super) fn use_login(&self, login: Login, ends_refusals: bool) {
-        let (shell, before) = (self.shell(), self.setup.borrow().clone());
+        let (shell, before) = (self.shell(), self.setup());
         if before
             .login
             .as_ref()
@@ -118,11 +112,12 @@ impl<S: Shell> Driver<S> {
             Token(login.token.clone().into_bytes()),
             login.identity.clone(),
         );
-        let mut setup = self.setup.borrow_mut();
+        let mut core = self.core_mut();
+        let setup = core.setup_mut();
         (setup.login, setup.awaits_login) = (Some(login), false);
         setup.was_guest |= before.user().is_none();
         let owner = setup.owner();
-        drop(setup);
+        drop(core);
         if before.lacks_login() {
             // The outbox was read without knowing the user, and may list changes that this user must not upload.
             self.core_mut().outbox_observed(Vec::new());
@@ -130,26 +125,24 @@ impl<S: Shell> Driver<S> {
         if identity != before.identity() {
             self.emit_all(&Event::Identity(identity));
             self.store_grants();
-            self.revocations.spared.take();
+            self.core_mut().revocations.spared.clear();
             if !self.has_relay_link() {
                 self.core_mut().forget_access();
             }
         }
         if owner != before.owner() {
             self.process.set_switch(&before, false);
-            (self.process).set_switch(&self.setup.borrow(), self.is_switched_off());
+            (self.process).set_switch(&self.setup(), self.is_switched_off());
             shell.rejoin_tabs();
             self.store_user();
-            self.provenance.change_user();
+            self.core_mut().provenance.change_user();
             self.change_workspaces_user(&owner);
             for document in self.documents() {
                 document.reconcile(owner.clone());
             }
         }
         self.input(Input::Token { token });
-        if self.setup.borrow().identity() != before.identity()
-            && self.setup.borrow().user().is_some()
-        {
+        if self.setup().identity() != before.identity() && self.setup().user().is_some() {
             self.update(|core| core.await_rights(true));
             self.emit_all(&Event::Status);
         }
@@ -158,7 +151,7 @@ impl<S: Shell> Driver<S> {
             self.connect_all();
         } else if ends_refusals {
             self.dial_relays();
-            self.clear_login_refusals();
+            self.core_mut().connection.clear_login_refusals();
             shell.redial();
         }
         self.schedule_renewal();
@@ -166,14 +159,14 @@ impl<S: Shell> Driver<S> {
     }
 
     fn connect_all(&self) {
-        let count = self.setup.borrow().relays.len();
+        let count = self.setup().relays.len();
         (0..count).for_each(|relay| self.shell().connect(relay));
     }
 
     /// Handles the first answer of the token function, which the client has waited for; see [`Setup::awaits_login`](super::Setup).
     pub fn on_first_login(&self, answer: Result<Option<Login>, S::Error>) {
         self.on_login(answer);
-        if std::mem::take(&mut self.setup.borrow_mut().awaits_login) {
+        if std::mem::take(&mut self.core_mut().setup_mut().awaits_login) {
             // The function has failed. A relay without authentication needs no token.
             self.connect_all();
         }
@@ -181,7 +174,7 @@ impl<S: Shell> Driver<S> {
 
     /// Uses an answer of the token function. After a failure, the present token stays.
     pub fn on_login(&self, answer: Result<Option<Login>, S::Error>) {
-        let setup = self.setup.borrow();
+        let setup = self.setup();
         // When another user signs in from another tab, the function starts to return that user's tokens.
         let is_foreign = |login: &Login| {
             let user = setup.user().filter(|_| setup.namespace.is_some());
@@ -193,7 +186,7 @@ impl<S: Shell> Driver<S> {
             None => return,
         };
         drop(setup);
-        self.connection.has_token_failed.set(answer.is_err());
+        self.core_mut().connection.has_token_failed = answer.is_err();
         match answer {
             Ok(login) if self.holds_login(&login) => {}
             Ok(login) => self.use_login(login, !self.options.confirms_refusals),
@@ -204,14 +197,14 @@ impl<S: Shell> Driver<S> {
 
     /// Reports that the token function failed before this client was selected, so that the client has no token to show.
     pub fn note_token_failure(&self) {
-        if self.setup.borrow().login.is_none() {
-            self.connection.has_token_failed.set(true);
+        if self.setup().login.is_none() {
+            self.core_mut().connection.has_token_failed = true;
         }
     }
 
     /// Plans the next call of the token function. Call it when the app has set that function.
     pub fn schedule_renewal(&self) {
-        let expires = self.token_expiry();
+        let expires = self.core().token_expiry();
         let expires = expires.filter(|_| self.shell().has_token_source());
         self.update(|core| core.renew_token_before(expires));
     }
@@ -225,9 +218,9 @@ impl<S: Shell> Driver<S> {
 
     /// Stores who is signed in, so that the calls of a sign-out find this user's copies without a token.
     pub(super) fn store_user(&self) {
-        let (client, user) = (self.shell(), self.setup.borrow().owner());
+        let (client, user) = (self.shell(), self.setup().owner());
         // Another user may have signed in since the app closed its documents.
-        let is_for_app = self.setup.borrow().restart.is_none();
+        let is_for_app = self.setup().restart.is_none();
         if let Some(user) = user.filter(|_| client.is_connected() && is_for_app) {
             let write = client.remember_user(&user);
             self.spawn(async move {
@@ -242,7 +235,7 @@ impl<S: Shell> Driver<S> {
     ///
     /// If a guest copy cannot be adopted, its records are returned all the same, together with the failure.
     pub async fn read_own_copy(&self, name: &DocumentName) -> Result<ReadCopy<S>, S::Error> {
-        let counts = || (self.storage.closings.get(), self.storage.removals.get());
+        let counts = || (self.core().storage.closings, self.core().storage.removals);
         let (read, before) = (self.find_own_copy(name).await?, counts());
         self.prepare_check(&read.0).await?;
         if counts() == before {
@@ -255,13 +248,13 @@ impl<S: Shell> Driver<S> {
     }
 
     async fn find_own_copy(&self, name: &DocumentName) -> Result<ReadCopy<S>, S::Error> {
-        let (shell, signed_in) = (self.shell(), self.setup.borrow().owner());
+        let (shell, signed_in) = (self.shell(), self.setup().owner());
         let Found {
             own: mut copy,
             has_guest_copy,
         } = shell.find(name, signed_in.clone()).await?;
         let mut failure = None;
-        let adopts = has_guest_copy && self.setup.borrow().takes_guest_copies();
+        let adopts = has_guest_copy && self.setup().takes_guest_copies();
         if let Some(user) = signed_in.filter(|_| adopts) {
             failure = shell.adopt(name, user).await.err();
             if failure.is_some() {
@@ -278,7 +271,7 @@ impl<S: Shell> Document<S> {
     /// Makes sure that the document may exchange changes with a copy of `owner`: a guest copy is adopted, and another user's copy
     /// is closed.
     pub fn reconcile(&self, owner: Owner) {
-        let handover = Handover::of(self.owner.borrow().as_deref(), owner.as_deref());
+        let handover = Handover::of(self.owner().as_deref(), owner.as_deref());
         if handover == Handover::Keep {
             return;
         }
@@ -295,7 +288,7 @@ impl<S: Shell> Document<S> {
             self.remember_ids();
             return self.evict(Error::AccountChanged);
         };
-        self.owner.replace(Some(user.clone()));
+        self.state_mut().copy.owner = Some(user.clone());
         if !is_stored {
             return;
         }

@@ -7,10 +7,11 @@ use driftwood_sync::{DocumentName, Input, Level};
 
 use super::drafts::Draft;
 use super::io::{Content as _, Event, Shell, Stage, StoredCopy, Write};
-use super::outbox::marks_empty_copy;
+
 use super::saving::CLOSE_UPLOAD_TIME;
 use super::{Document, Driver, Error};
 use crate::identity::{Identity, Opening, Trust, salted};
+use crate::origin::marks_empty_copy;
 use crate::progress::LocalCopy;
 use crate::status::Goal;
 
@@ -45,7 +46,7 @@ impl<S: Shell> Driver<S> {
         }
         let is_first = replaced.is_none() && handle.is_some();
         let document = self.load(name, copy, failure.is_some(), handle)?;
-        document.is_just_opened.set(is_first);
+        document.state_mut().is_just_opened = is_first;
         document.activate(failure);
         // The background document may have changed since the read began.
         if let Some(newer) = replaced.filter(|it| !document.version().includes(&it.version())) {
@@ -63,13 +64,13 @@ impl<S: Shell> Driver<S> {
     ) -> Result<(StoredCopy<S::Records>, Option<S::Error>), S::Error> {
         let shell = self.shell();
         loop {
-            let owner = self.setup.borrow().owner();
+            let owner = self.setup().owner();
             if !shell.is_connected() {
                 let copy = shell.read_memory(name);
                 return Ok((StoredCopy { owner, ..copy }, self.open_failure()));
             }
             let read = self.read_own_copy(name).await;
-            if owner == self.setup.borrow().owner() {
+            if owner == self.setup().owner() {
                 return match read {
                     Err(cause) if self.options.outlives_storage => {
                         let empty = StoredCopy {
@@ -105,7 +106,7 @@ impl<S: Shell> Driver<S> {
         let is_foreign = persistent && self.check_copy(&name, &copy, handle.is_none())?;
         let has_old_acks = persistent && self.has_old_acks(&name, &copy);
 
-        let setup = self.setup.borrow();
+        let setup = self.setup();
         let previous = self.process.take_ids(&setup, copy.owner.as_deref(), &name);
         // A copy without metadata gets a new salt, so its salted replica ID cannot have been used before.
         let is_unique =
@@ -135,11 +136,11 @@ impl<S: Shell> Driver<S> {
         document.set_replica(replica);
         // Loading has repeated the merges of earlier sessions, which have reported these edits.
         document.with_doc(Doc::take_newly_hidden);
-        document.persistent.set(persistent);
-        document.remembers_ids.set(remembers_ids);
-        document.has_metadata.set(has_metadata);
+        document.state_mut().persistent = persistent;
+        document.state_mut().remembers_ids = remembers_ids;
+        document.state_mut().copy.has_metadata = has_metadata;
         let mark = copy.origin.take_if(|it| marks_empty_copy(it));
-        document.has_synced_empty.set(mark.is_some());
+        document.state_mut().has_synced_empty = mark.is_some();
         let is_unchanged_download = !self.options.has_outbox()
             && (self.core()).has_closed_unreadable(&document.name, &decoded.version);
         let draft = Draft {
@@ -155,13 +156,13 @@ impl<S: Shell> Driver<S> {
         };
         let has_upload = self.options.settings.has_relay && !draft.is_received;
         (document.last_progress.borrow_mut()).include(&draft.copy, has_upload);
-        document.refusals.may_be_listed.set(document.has_unsent());
-        document.draft.replace(Some(draft));
-        document.owner.replace(copy.owner);
+        document.state_mut().refusals.may_be_listed = document.has_unsent();
+        document.state_mut().draft = Some(draft);
+        document.state_mut().copy.owner = copy.owner;
         if persistent {
             document.store(Write::Owner);
             document.inherit_outbox(copy.outbox);
-            document.origin.replace(copy.origin);
+            document.state_mut().copy.origin = copy.origin;
         }
         Ok(document)
     }
@@ -212,7 +213,7 @@ impl<S: Shell> Driver<S> {
     /// Opens a [held](Self::hold) document, which any number of the app's handles share with background sync.
     pub async fn share(&self, name: &DocumentName) -> Result<Rc<S::Content>, S::Error> {
         let (document, is_new) = self.find_or_open(name).await?;
-        document.is_just_opened.set(is_new);
+        document.state_mut().is_just_opened = is_new;
         if !is_new {
             document.announce();
             self.follow_if_selected(name, &LocalCopy::default());
@@ -225,14 +226,14 @@ impl<S: Shell> Document<S> {
     /// Turns a draft into an open document. `failure` is what keeps it in memory.
     pub(super) fn activate(&self, failure: Option<S::Error>) {
         let (client, content) = (&self.client, self.content());
-        let Some(draft) = self.draft.take() else {
+        let Some(draft) = self.state_mut().draft.take() else {
             return;
         };
         self.attach(&draft.copy, draft.is_received);
-        if self.has_synced_empty.get() && !client.is_listed_without_copy(&self.name) {
+        if self.state().has_synced_empty && !client.is_listed_without_copy(&self.name) {
             client.core_mut().mark_loaded(&self.name);
         }
-        if self.persistent.get() && !draft.is_received {
+        if self.is_persistent() && !draft.is_received {
             self.mark_stored_unsent(&draft.copy.version);
         }
         if draft.has_old_acks {
@@ -270,7 +271,7 @@ impl<S: Shell> Document<S> {
     }
 
     fn register(&self) {
-        self.is_open.set(true);
+        self.state_mut().is_open = true;
         let mut documents = self.client.documents.borrow_mut();
         documents.insert(self.name.clone(), self.content());
     }
@@ -321,17 +322,10 @@ impl<S: Shell> Document<S> {
         content.on(Stage::Detached);
         let progress = self.progress().clone();
         self.last_progress.replace(progress);
-        self.is_open.set(false);
+        self.state_mut().is_open = false;
         let next = client.create_document(name.clone(), self.ids.borrow().clone(), decoded, None);
         next.set_replica(self.ids.borrow().current());
-        next.owner.replace(self.owner.borrow().clone());
-        next.has_metadata.set(self.has_metadata.get());
-        next.acks_due.swap(&self.acks_due);
-        next.has_withdrawal.swap(&self.has_withdrawal);
-        next.outbox.swap(&self.outbox);
-        next.foreign_entries.swap(&self.foreign_entries);
-        next.origin.swap(&self.origin);
-        (next.refusals.may_be_listed).swap(&self.refusals.may_be_listed);
+        self.state_mut().hand_over(&mut next.state_mut());
         next.register();
         client.update(|core| {
             core.handle(Input::Presence {
@@ -367,17 +361,16 @@ impl<S: Shell> Document<S> {
     pub fn detach(&self) {
         let (client, content) = (&self.client, self.content());
         content.on(Stage::Detached);
-        if !self.is_open.take() {
+        if !std::mem::take(&mut self.state_mut().is_open) {
             return;
         }
         client.documents.borrow_mut().remove(&self.name);
         if client.node().awaits_download(&self.name) {
-            client.answers.abandon();
+            client.core_mut().answers.abandon();
         }
-        let closings = &client.storage.closings;
-        closings.set(closings.get() + 1);
+        client.core_mut().storage.closings += 1;
         if self.is_unread() {
-            client.storage.unread.borrow_mut().insert(self.name.clone());
+            client.core_mut().storage.unread.insert(self.name.clone());
             client.on_read_failure();
         }
         client.update(|core| {

@@ -12,23 +12,9 @@ use driftwood_sync::{ErrorCode, Level};
 use super::io::{Content as _, Event, Shell, Write};
 use super::{Document, Driver};
 use crate::account::Destination;
+use crate::client::Timer;
+use crate::origin::{EDITED, EMPTY, has_local_changes};
 use crate::progress::{Access, Acks, Fault};
-
-/// These take the place of the grants in a copy's origin. A client without a relay has changed the copy:
-const EDITED: &str = "edited";
-/// The document has synced while it was empty. Otherwise the copy counts as having no origin.
-const EMPTY: &str = "empty";
-
-/// Returns whether a stored origin only says that the document has once synced while it was empty.
-pub fn marks_empty_copy(origin: &Destination) -> bool {
-    origin.grants == EMPTY
-}
-
-/// Returns whether a stored copy has changes that were made without a relay, and thus without an outbox entry.
-pub fn has_local_changes(origin: Option<&Destination>, acks: &Acks) -> bool {
-    let origin = origin.filter(|it| !marks_empty_copy(it));
-    origin.map_or(acks.relay.is_empty(), |it| it.grants == EDITED)
-}
 
 impl<S: Shell> Driver<S> {
     /// Stores what relays have acknowledged of the open documents.
@@ -38,25 +24,17 @@ impl<S: Shell> Driver<S> {
         }
         self.shell().commit();
     }
-
-    /// Returns the origin of a copy that has synced with this client's relays.
-    pub(super) fn origin(&self) -> Destination {
-        Destination {
-            grants: String::new(),
-            ..self.setup.borrow().destination()
-        }
-    }
 }
 
 impl<S: Shell> Document<S> {
     /// Queues a delta or a snapshot. A copy's first record is written together with its metadata.
     pub(super) fn store_record(&self, record: Write<'_>) {
         self.content().store(record);
-        if !self.has_metadata.get() {
+        if !self.state().copy.has_metadata {
             self.store_metadata();
         } else if !self.client.options.settings.has_relay {
             self.mark_origin();
-        } else if self.origin.borrow().is_none() {
+        } else if self.state().copy.origin.is_none() {
             self.store_origin();
         }
     }
@@ -65,7 +43,7 @@ impl<S: Shell> Document<S> {
     ///
     /// [`StoredCopy::is_received`]: super::io::StoredCopy::is_received
     fn mark_origin(&self) {
-        let origin = self.origin.borrow().clone();
+        let origin = self.state().copy.origin.clone();
         if !has_local_changes(origin.as_ref(), &self.progress().acks) {
             self.set_origin(Destination {
                 grants: EDITED.to_owned(),
@@ -79,12 +57,12 @@ impl<S: Shell> Document<S> {
         let content = self.content();
         let is_due = self.client.options.has_outbox()
             && self.is_stored()
-            && !(self.is_background() || self.has_metadata.get())
+            && !(self.is_background() || self.state().copy.has_metadata)
             && content.version().is_empty();
-        if is_due && !self.has_synced_empty.replace(true) {
+        if is_due && !std::mem::replace(&mut self.state_mut().has_synced_empty, true) {
             content.store(Write::Origin(&Destination {
                 grants: EMPTY.to_owned(),
-                ..self.client.origin()
+                ..self.client.setup().origin()
             }));
         }
     }
@@ -93,8 +71,8 @@ impl<S: Shell> Document<S> {
     pub fn store_snapshot(&self) {
         let content = self.content();
         content.commit();
-        self.has_metadata.set(false);
-        self.origin.take();
+        self.state_mut().copy.has_metadata = false;
+        self.state_mut().copy.origin = None;
         if !content.version().is_empty() {
             self.store_record(Write::Snapshot);
         }
@@ -102,11 +80,15 @@ impl<S: Shell> Document<S> {
 
     /// Queues the acknowledgements and the salt.
     pub fn store_metadata(&self) {
-        self.acks_due.set(false);
-        self.content().store(Write::Metadata {
-            is_first: !self.has_metadata.replace(true),
-            is_withdrawal: self.has_withdrawal.take(),
-        });
+        let write = {
+            let copy = &mut self.state_mut().copy;
+            copy.acks_due = false;
+            Write::Metadata {
+                is_first: !std::mem::replace(&mut copy.has_metadata, true),
+                is_withdrawal: std::mem::take(&mut copy.has_withdrawal),
+            }
+        };
+        self.content().store(write);
         self.store_origin();
     }
 
@@ -115,7 +97,7 @@ impl<S: Shell> Document<S> {
         if !self.is_stored() {
             return;
         }
-        if self.acks_due.get() {
+        if self.state().copy.acks_due {
             self.store_metadata();
         }
         if self.has_any_entry() && !self.has_unsent() && !self.content().has_unmerged_changes() {
@@ -125,11 +107,11 @@ impl<S: Shell> Document<S> {
 
     pub(super) fn on_acks_changed(&self) {
         let (client, delay) = (&self.client, self.client.options.acks_delay);
-        if self.persistent.get() && !self.acks_due.replace(true) {
+        if self.is_persistent() && !std::mem::replace(&mut self.state_mut().copy.acks_due, true) {
             if delay.is_zero() {
                 self.store_acks();
-            } else if client.timers.acks.get().is_none() {
-                client.set_deadline(&client.timers.acks, delay);
+            } else if client.core().timers.get(Timer::Acks).is_none() {
+                client.set_deadline(Timer::Acks, client.now() + delay);
             }
         }
         self.forget_safe_commits();
@@ -145,12 +127,12 @@ impl<S: Shell> Document<S> {
         if self.has_unsent() {
             self.store_outbox_entry();
         }
-        self.has_withdrawal.set(true);
+        self.state_mut().copy.has_withdrawal = true;
         self.on_acks_changed();
     }
 
     pub(super) fn has_outbox_entry(&self) -> bool {
-        !self.outbox.borrow().is_empty()
+        !self.state().copy.outbox.is_empty()
     }
 
     /// Returns whether the stored outbox may not show the unsent changes, although they are stored. A copy from a release without
@@ -160,7 +142,7 @@ impl<S: Shell> Document<S> {
     }
 
     pub(super) fn has_any_entry(&self) -> bool {
-        self.has_outbox_entry() || !self.foreign_entries.borrow().is_empty()
+        self.has_outbox_entry() || !self.state().copy.foreign_entries.is_empty()
     }
 
     /// Returns whether the app's document has acknowledgements only from the storage or a tab, and the relay denies the access
@@ -169,7 +151,7 @@ impl<S: Shell> Document<S> {
         let progress = self.progress();
         self.client.options.has_outbox()
             && !self.is_background()
-            && !self.has_synced.get()
+            && !self.state().has_synced
             && progress.access == Access::None
             && !progress.acks.relay.is_empty()
     }
@@ -186,8 +168,9 @@ impl<S: Shell> Document<S> {
     }
 
     pub(super) fn delete_outbox_entries(&self) {
-        self.delete_entries(self.outbox.take());
-        self.delete_entries(self.foreign_entries.take());
+        let mut keys = std::mem::take(&mut self.state_mut().copy.outbox);
+        keys.append(&mut self.state_mut().copy.foreign_entries);
+        self.delete_entries(keys);
     }
 
     fn delete_entries(&self, keys: Vec<Rc<str>>) {
@@ -199,12 +182,13 @@ impl<S: Shell> Document<S> {
     /// Queues an outbox entry. Call it before the storage commits the changes that it stands for.
     pub(super) fn store_outbox_entry(&self) {
         let content = self.content();
-        if (self.outbox.borrow().last()).is_some_and(|it| content.is_entry_queued(it)) {
+        if (self.state().copy.outbox.last()).is_some_and(|it| content.is_entry_queued(it)) {
             return;
         }
         if let Some(key) = self.queue_outbox_entry() {
             // Another tab may have read the older entries, and deletes them after uploading only the older changes.
-            self.delete_entries(self.outbox.replace(vec![key]));
+            let older = std::mem::replace(&mut self.state_mut().copy.outbox, vec![key]);
+            self.delete_entries(older);
         }
     }
 
@@ -213,7 +197,7 @@ impl<S: Shell> Document<S> {
         let client = &self.client;
         (client.options.has_outbox() && self.is_stored()).then(|| {
             let key = client.random().to_string().into();
-            let destination = client.setup.borrow().destination();
+            let destination = client.setup().destination();
             self.content()
                 .store(Write::Outbox(&key, Some(&destination)));
             key
@@ -233,10 +217,11 @@ impl<S: Shell> Document<S> {
     /// Any relay's acknowledgement ends an entry, whichever address that names.
     pub(super) fn inherit_outbox(&self, entries: Vec<(Rc<str>, Destination)>) {
         for (key, destination) in entries {
-            let mut keys = if self.client.setup.borrow().uploads(&destination) {
-                self.outbox.borrow_mut()
+            let copy = &mut self.state_mut().copy;
+            let keys = if self.client.setup().uploads(&destination) {
+                &mut copy.outbox
             } else {
-                self.foreign_entries.borrow_mut()
+                &mut copy.foreign_entries
             };
             if self.client.options.settings.has_relay && !keys.contains(&key) {
                 keys.insert(0, key);
@@ -258,15 +243,15 @@ impl<S: Shell> Document<S> {
     pub(super) fn store_origin(&self) {
         let (client, name) = (&self.client, &self.name);
         let has_origin = client.options.has_outbox() && client.options.settings.has_relay;
-        if !(has_origin && self.is_stored() && self.has_metadata.get()) {
+        if !(has_origin && self.is_stored() && self.state().copy.has_metadata) {
             return;
         }
-        if let Some(relays) = client.provenance.home_of(name) {
+        if let Some(relays) = client.core().provenance.home_of(name) {
             // The outbox entries of further edits name this client's relays, and must not make those the copy's home.
-            if self.origin.borrow().is_none() {
+            if self.state().copy.origin.is_none() {
                 self.set_origin(Destination {
                     relays,
-                    ..client.origin()
+                    ..client.setup().origin()
                 });
             }
             return;
@@ -277,20 +262,22 @@ impl<S: Shell> Document<S> {
                 Destination::default()
             }
             _ if node.is_synced(name) || !node.saved(name, Level::Relay).is_empty() => {
-                client.origin()
+                client.setup().origin()
             }
-            _ if self.progress().abandoned.is_some() => client.origin(),
+            _ if self.progress().abandoned.is_some() => client.setup().origin(),
             // Everything in the copy has come from a relay. Without an origin, a later client would take it for local changes.
-            _ if self.origin.borrow().is_none() && !self.has_unsent() => client.origin(),
+            _ if self.state().copy.origin.is_none() && !self.has_unsent() => {
+                client.setup().origin()
+            }
             _ => return,
         };
         self.set_origin(origin);
     }
 
     pub(super) fn set_origin(&self, origin: Destination) {
-        if self.origin.borrow().as_ref() != Some(&origin) {
+        if self.state().copy.origin.as_ref() != Some(&origin) {
             self.content().store(Write::Origin(&origin));
-            self.origin.replace(Some(origin));
+            self.state_mut().copy.origin = Some(origin);
         }
     }
 }

@@ -4,7 +4,6 @@
 //! probe and not to the core. A probe has a protocol node of its own and no content, so it can neither upload nor store anything.
 //! Once it has its answer, the client connects again.
 
-use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -19,43 +18,6 @@ use crate::problem::Impact;
 
 /// How long a relay may take to answer a probe, before the client dials again.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
-
-/// The links that probes have, each with its unread inputs.
-#[derive(Default)]
-pub(super) struct Probes(RefCell<Vec<(LinkId, Vec<Input>)>>);
-
-impl Probes {
-    /// Takes an input if it concerns a probe's link, and otherwise returns it.
-    pub(super) fn intercept(&self, input: Input) -> Option<Input> {
-        let (Input::Received { link, .. }
-        | Input::ReceivedText { link }
-        | Input::Disconnected { link }) = &input
-        else {
-            return Some(input);
-        };
-        match self.0.borrow_mut().iter_mut().find(|it| it.0 == *link) {
-            Some((_, inputs)) => inputs.push(input),
-            None => return Some(input),
-        }
-        None
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.borrow().is_empty()
-    }
-
-    /// Ends all probes, whatever their relays have answered.
-    pub(super) fn cancel(&self) {
-        self.0.take();
-    }
-
-    /// Returns `None` if the probe was cancelled.
-    fn take_inputs(&self, link: LinkId) -> Option<Vec<Input>> {
-        let mut all = self.0.borrow_mut();
-        let (_, inputs) = all.iter_mut().find(|it| it.0 == link)?;
-        Some(std::mem::take(inputs))
-    }
-}
 
 /// One link to a relay. A method returns `None` if the link has ended.
 pub(super) struct Probe<S: Shell> {
@@ -73,19 +35,19 @@ pub(super) struct Probe<S: Shell> {
 impl<S: Shell> Driver<S> {
     /// Returns whether the client must question a relay before it syncs with it.
     pub fn probes_relays(&self) -> bool {
-        self.unverified_token().is_some() || self.provenance.has_doubts()
+        self.unverified_token().is_some() || self.core().provenance.has_doubts()
     }
 
     pub(super) fn start_probe(&self, link: LinkId, relay: usize) {
         let (client, mut config) = (self.shell(), self.node().config().clone());
         let unverified = self.unverified_token();
-        let current = self.setup.borrow().login.clone().map(|it| it.token);
+        let current = self.setup().login.clone().map(|it| it.token);
         config.token = unverified.clone().or(current).map(String::into_bytes);
         let mut node = Node::new(config);
         node.watch_relays();
         // Comparing versions needs no key.
         node.allow_plain(Scope::Prefix("".into()));
-        self.probes.0.borrow_mut().push((link, Vec::new()));
+        self.core_mut().probes.add(link);
         let mut probe = Probe {
             deadline: client.now() + ANSWER_TIME,
             client: client.clone(),
@@ -139,10 +101,11 @@ impl<S: Shell> Probe<S> {
     /// Handles the link's inputs until a condition holds.
     pub(super) async fn wait(&mut self, is_done: &dyn Fn(&Self) -> bool) -> Option<()> {
         loop {
-            for input in self.client.probes.take_inputs(self.link)? {
+            let inputs = self.client.core_mut().probes.take_inputs(self.link)?;
+            for input in inputs {
                 self.handle(input);
             }
-            self.client.probes.take_inputs(self.link)?;
+            self.client.core_mut().probes.take_inputs(self.link)?;
             if is_done(self) {
                 return Some(());
             }
@@ -197,9 +160,7 @@ impl<S: Shell> Probe<S> {
 
     /// Gives up the link. Returns whether the probe still had it.
     fn release(&self) -> bool {
-        let mut all = self.client.probes.0.borrow_mut();
-        let index = all.iter().position(|it| it.0 == self.link);
-        index.map(|it| all.remove(it)).is_some()
+        self.client.core_mut().probes.remove(self.link)
     }
 
     /// Closes the link if it is still open. The shell then dials again.

@@ -1,64 +1,25 @@
 //! Keeps stored copies from a relay that they do not belong to.
 //!
-//! A copy's *home* is the addresses of the relays that it has synced with. Opening a copy, or a workspace over it, without any of those
-//! addresses raises a *doubt*. The client then syncs nothing until a [probe](super::probe) shows that the relay is related to that home:
-//! it states one of the home's epochs, or it has the changes that the home has acknowledged. The result is stored.
+//! While a copy's home is in doubt, a [probe](super::probe) finds out whether the relay is related to it: the relay states one of the
+//! home's epochs, or it has the changes that the home has acknowledged. The result is stored.
 //!
 //! An unrelated relay stays refused until the app closes what has raised the doubt, or sets [`Setup::new_relay`](super::Setup).
 //! That setting *moves* the copies: their acknowledgements are withdrawn, so they are unsent until the new relay has them.
 
-use std::cell::RefCell;
-
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, Scope};
 
-use super::io::{CopyOrigin, Decoded, Event, KnownRelays, Record, Shell, StoredCopy};
-use super::outbox::marks_empty_copy;
+use super::io::{CopyOrigin, Decoded, Event, Record, Shell, StoredCopy};
+
 use super::probe::Probe;
 use super::{Driver, Error};
 use crate::account::Destination;
 use crate::client::Core;
+use crate::client::provenance::MOVED;
 use crate::status::Goal;
 
 /// The most documents that a probe compares. The relay learns their names.
 const WITNESSES_MAX: usize = 32;
-
-/// Takes the place of a home in [`Record::Related`], and says that the app has moved copies to this client's relays.
-const MOVED: &str = "moved";
-
-#[derive(Default)]
-pub(super) struct Provenance {
-    /// Read when a copy first needs it.
-    known: RefCell<Option<KnownRelays>>,
-    /// The open documents and workspaces that have another home, each with that home.
-    doubts: RefCell<Vec<(Scope, String)>>,
-    /// The homes that this client has found related or unrelated to its relays.
-    verdicts: RefCell<Vec<(String, bool)>>,
-}
-
-impl Provenance {
-    pub(super) fn has_doubts(&self) -> bool {
-        !self.doubts.borrow().is_empty()
-    }
-
-    /// Returns the home of an open document, if it is in doubt.
-    pub(super) fn home_of(&self, name: &DocumentName) -> Option<String> {
-        let (doubts, scope) = (self.doubts.borrow(), Scope::Name(name.as_str().into()));
-        let doubt = doubts.iter().find(|it| it.0 == scope);
-        doubt.map(|it| it.1.clone())
-    }
-
-    /// Forgets what was read for the previous user, whose copies may also have lacked the evidence that the next user's have.
-    pub(super) fn change_user(&self) {
-        self.known.take();
-        self.verdicts.borrow_mut().retain(|it| it.1);
-    }
-
-    fn verdict(&self, home: &str) -> Option<bool> {
-        let verdicts = self.verdicts.borrow();
-        verdicts.iter().rfind(|it| it.0 == home).map(|it| it.1)
-    }
-}
 
 impl CopyOrigin {
     fn of<R>(name: &DocumentName, copy: &StoredCopy<R>) -> Self {
@@ -68,29 +29,6 @@ impl CopyOrigin {
             outbox: copy.outbox.iter().map(|it| it.1.clone()).collect(),
             acknowledged: copy.metadata.clone().unwrap_or_default().0.relay,
         }
-    }
-
-    fn recorded(&self) -> Option<&Destination> {
-        (self.origin.as_ref()).filter(|it| !it.is_local() && !marks_empty_copy(it))
-    }
-
-    /// Returns the copy's home, unless that has an address of `own`. An address that never answered is no home, because it may be mistyped.
-    fn home<'a>(&'a self, own: &Destination, known: &'a KnownRelays) -> Option<&'a str> {
-        let is_foreign = |relays: &str| !relays.is_empty() && !own.has_any_of(relays);
-        let was_met = |relays: &str| known.met.iter().any(|it| it.0 == relays);
-        if let Some(Destination { relays, .. }) = self.recorded() {
-            let has_synced = !self.acknowledged.is_empty() || was_met(relays);
-            return Some(relays.as_str()).filter(|it| has_synced && is_foreign(it));
-        }
-        if !self.outbox.is_empty() {
-            let mut addresses = self.outbox.iter().map(|it| it.relays.as_str());
-            return addresses.find(|it| is_foreign(it) && was_met(it));
-        }
-        // A workspace's bulk download records no origin.
-        let covering = (known.listings.iter()).filter(|it| self.name.as_str().starts_with(&it.0));
-        let mut addresses = covering.map(|it| it.1.as_str());
-        let is_own = addresses.clone().any(|it| own.has_any_of(it));
-        addresses.find(|it| !is_own && is_foreign(it))
     }
 }
 
@@ -112,11 +50,11 @@ impl<S: Shell> Driver<S> {
         &self,
         copy: &StoredCopy<S::Records>,
     ) -> Result<(), S::Error> {
-        let own = self.setup.borrow().destination();
+        let own = self.setup().destination();
         let is_own = (copy.origin.as_ref()).is_some_and(|it| it.shares_relay_with(&own));
-        if copy.exists && !is_own && !own.is_local() && self.provenance.known.borrow().is_none() {
+        if copy.exists && !is_own && !own.is_local() && self.core().provenance.known.is_none() {
             let known = self.shell().read_known_relays().await?;
-            self.provenance.known.replace(Some(known));
+            self.core_mut().provenance.known = Some(known);
         }
         Ok(())
     }
@@ -134,11 +72,11 @@ impl<S: Shell> Driver<S> {
         if !copy.exists || !self.options.has_outbox() {
             return Ok(false);
         }
-        let Some(home) = self.doubtful_home(&CopyOrigin::of(name, copy)) else {
+        let Some(home) = self.core().doubtful_home(&CopyOrigin::of(name, copy)) else {
             return Ok(false);
         };
-        let is_unrelated = self.provenance.verdict(&home) == Some(false);
-        if is_background && is_unrelated && !self.provenance.has_doubts() {
+        let is_unrelated = self.core().provenance.verdict(&home) == Some(false);
+        if is_background && is_unrelated && !self.core().provenance.has_doubts() {
             return Err(Error::UnrelatedRelay(home).into());
         }
         Ok(self.doubt(Scope::Name(name.as_str().into()), home))
@@ -154,8 +92,8 @@ impl<S: Shell> Driver<S> {
 
     /// Gives an outbox entry to each stored copy under a prefix that moves to this client's relays.
     async fn move_copies(&self, prefix: &str) -> Result<(), S::Error> {
-        let (shell, setup) = (self.shell(), self.setup.borrow().clone());
-        if !(self.options.has_outbox() && self.accepts_moves()) {
+        let (shell, setup) = (self.shell(), self.setup());
+        if !self.core().accepts_moves() {
             return Ok(());
         }
         let own = setup.destination();
@@ -163,7 +101,7 @@ impl<S: Shell> Driver<S> {
             // A purged copy has a local origin.
             let is_local = copy.origin.as_ref().is_some_and(Destination::is_local);
             let has_entry = copy.outbox.iter().any(|it| it.is_for(&own));
-            if !is_local && !has_entry && self.is_moving(&copy) {
+            if !is_local && !has_entry && self.core().is_moving(&copy) {
                 let key = shell.random().to_string().into();
                 shell.store_record(setup.owner(), Record::Outbox(&copy.name, &key, &own));
             }
@@ -173,30 +111,13 @@ impl<S: Shell> Driver<S> {
         Ok(())
     }
 
-    /// Returns whether the app has set [`Setup::new_relay`](super::Setup) for these relays, in this session or an earlier one.
-    fn accepts_moves(&self) -> bool {
-        let known = self.provenance.known.borrow();
-        let has_moved = |it: &KnownRelays| it.related.iter().any(|home| home == MOVED);
-        self.setup.borrow().new_relay || known.as_ref().is_some_and(has_moved)
-    }
-
     /// Returns whether a stored copy's acknowledgements are those of a relay that the app has moved away from.
     pub(super) fn has_old_acks(&self, name: &DocumentName, copy: &StoredCopy<S::Records>) -> bool {
+        let core = self.core();
         copy.exists
-            && self.options.has_outbox()
-            && self.accepts_moves()
-            && self.provenance.home_of(name).is_none()
-            && self.is_moving(&CopyOrigin::of(name, copy))
-    }
-
-    fn is_moving(&self, copy: &CopyOrigin) -> bool {
-        let (own, known) = (self.origin(), self.provenance.known.borrow());
-        let Some(known) = known.as_ref().filter(|_| !own.is_local()) else {
-            return false;
-        };
-        // A bulk download has no origin, and the entry from `move_copies` hides its home.
-        let is_queued = copy.recorded().is_none() && !copy.outbox.is_empty();
-        is_queued || copy.home(&own, known).is_some()
+            && core.accepts_moves()
+            && core.provenance.home_of(name).is_none()
+            && core.is_moving(&CopyOrigin::of(name, copy))
     }
 
     /// Lists the stored copies under a prefix that this client's relays are not known to be related to, each with its home.
@@ -204,7 +125,7 @@ impl<S: Shell> Driver<S> {
         &self,
         prefix: &str,
     ) -> Result<Vec<(DocumentName, String)>, S::Error> {
-        let (shell, own) = (self.shell(), self.setup.borrow().destination());
+        let (shell, own) = (self.shell(), self.setup().destination());
         if own.is_local() || !shell.is_connected() {
             return Ok(Vec::new());
         }
@@ -213,31 +134,29 @@ impl<S: Shell> Driver<S> {
         let mut addresses = met.chain(known.listings.iter().map(|it| &it.1));
         let has_other_homes =
             addresses.any(|it| !own.has_any_of(it) && !known.related.contains(it));
-        self.provenance.known.replace(Some(known));
+        self.core_mut().provenance.known = Some(known);
         if !has_other_homes {
             return Ok(Vec::new());
         }
         let copies = shell.list_origins(prefix).await?.into_iter();
-        let with_home = |copy: CopyOrigin| self.doubtful_home(&copy).map(|it| (copy.name, it));
+        let with_home =
+            |copy: CopyOrigin| self.core().doubtful_home(&copy).map(|it| (copy.name, it));
         Ok(copies.filter_map(with_home).collect())
     }
 
     /// Gives a client whose storage has a single home another address for its relay. Call it before the shell connects there.
     pub async fn set_relay(&self, address: &str) -> Result<(), S::Error> {
-        self.setup.borrow_mut().relays = vec![address.to_owned()];
-        self.provenance.doubts.take();
-        self.provenance.verdicts.take();
-        self.probes.cancel();
+        self.core_mut().set_relay(address);
         self.check_copies("").await
     }
 
     /// Sets [`Setup::new_relay`](super::Setup) on a running client.
     pub fn allow_new_relay(&self) {
-        self.setup.borrow_mut().new_relay = true;
-        let doubts = self.provenance.doubts.borrow().clone();
+        self.core_mut().setup_mut().new_relay = true;
+        let doubts = self.core().provenance.doubts().to_vec();
         for (scope, home) in doubts {
             for document in self.documents() {
-                if self.provenance.home_of(&document.name).as_ref() == Some(&home) {
+                if self.core().provenance.home_of(&document.name).as_ref() == Some(&home) {
                     self.update(|core| core.withdraw_acks(&document.name));
                 }
             }
@@ -254,40 +173,19 @@ impl<S: Shell> Driver<S> {
     }
 
     fn move_from(&self, home: &str) {
-        if self.options.has_outbox() && self.provenance.verdict(home) != Some(true) {
+        if self.options.has_outbox() && self.core().provenance.verdict(home) != Some(true) {
             self.shell().store_record(None, Record::Related(MOVED));
         }
         self.relate(home);
     }
 
-    fn doubtful_home(&self, copy: &CopyOrigin) -> Option<String> {
-        // A client without a relay has made this copy, even if a listing covers it: a download has acknowledgements.
-        let is_local = copy.recorded().is_none() && copy.outbox.is_empty();
-        if self.options.has_outbox() && is_local && copy.acknowledged.is_empty() {
-            return None;
-        }
-        let (own, known) = (self.origin(), self.provenance.known.borrow());
-        let unknown = KnownRelays::default();
-        let known = known.as_ref().unwrap_or(&unknown);
-        let home = copy.home(&own, known).filter(|_| !own.is_local())?;
-        let is_related = known.related.iter().any(|it| it == home)
-            || self.provenance.verdict(home) == Some(true);
-        (!is_related).then(|| home.to_owned())
-    }
-
     /// Returns whether the doubt stands.
     fn doubt(&self, scope: Scope, home: String) -> bool {
-        if self.setup.borrow().new_relay {
+        if self.setup().new_relay {
             self.move_from(&home);
             return false;
         }
-        let (doubt, mut doubts) = ((scope, home), self.provenance.doubts.borrow_mut());
-        let is_first = doubts.is_empty();
-        if !doubts.contains(&doubt) {
-            doubts.push(doubt);
-        }
-        drop(doubts);
-        if is_first {
+        if self.core_mut().provenance.add_doubt((scope, home)) {
             self.reconnect();
             // Background uploads end with the link. The due round keeps a client without open documents running until the verdict.
             self.update(Core::upload);
@@ -298,8 +196,8 @@ impl<S: Shell> Driver<S> {
     /// Ends the doubt of a document that has closed, once it is decided. A document that waits for its upload is closed while a
     /// probe has the link, and would raise the doubt again on each connection.
     pub(super) fn end_doubt_of_document(&self, name: &DocumentName) {
-        let home = self.provenance.home_of(name);
-        if home.is_some_and(|it| self.provenance.verdict(&it).is_some()) {
+        let home = self.core().provenance.home_of(name);
+        if home.is_some_and(|it| self.core().provenance.verdict(&it).is_some()) {
             self.end_doubts_of(&Scope::Name(name.as_str().into()));
         }
     }
@@ -310,20 +208,15 @@ impl<S: Shell> Driver<S> {
     }
 
     fn end_doubts(&self, has_ended: &dyn Fn(&(Scope, String)) -> bool) {
-        let mut doubts = self.provenance.doubts.borrow_mut();
-        let before = doubts.len();
-        doubts.retain(|it| !has_ended(it));
-        let has_changed = doubts.len() < before && doubts.is_empty();
-        drop(doubts);
-        if has_changed {
+        if self.core_mut().provenance.end_doubts(has_ended) {
             self.reconnect();
         }
     }
 
     fn relate(&self, home: &str) {
-        if self.provenance.verdict(home) != Some(true) {
+        if self.core().provenance.verdict(home) != Some(true) {
             self.shell().store_record(None, Record::Related(home));
-            (self.provenance.verdicts.borrow_mut()).push((home.to_owned(), true));
+            self.core_mut().provenance.add_verdict(home, true);
         }
         self.end_doubts(&|it| it.1 == home);
     }
@@ -331,7 +224,7 @@ impl<S: Shell> Driver<S> {
     /// Decides the doubts. If the link or the storage fails, the next connection tries again.
     pub(super) async fn check_provenance(&self, probe: &mut Probe<S>) {
         loop {
-            let Some((scope, home)) = self.provenance.doubts.borrow().first().cloned() else {
+            let Some((scope, home)) = self.core().provenance.doubts().first().cloned() else {
                 return;
             };
             match self.is_related(probe, &scope, &home).await {
@@ -344,7 +237,7 @@ impl<S: Shell> Driver<S> {
     }
 
     async fn is_related(&self, probe: &mut Probe<S>, scope: &Scope, home: &str) -> Option<bool> {
-        let (shell, own) = (self.shell(), self.origin());
+        let (shell, own) = (self.shell(), self.setup().origin());
         let known = shell.read_known_relays().await.ok()?;
         let is_same_store = |it: &(String, Vec<u64>)| {
             it.0 == home && it.1.iter().any(|epoch| probe.epochs.contains(epoch))
@@ -367,7 +260,7 @@ impl<S: Shell> Driver<S> {
         copies: &[CopyOrigin],
         scope: &Scope,
     ) -> Option<Vec<(DocumentName, VersionVector)>> {
-        let (shell, owner) = (self.shell(), self.setup.borrow().owner());
+        let (shell, owner) = (self.shell(), self.setup().owner());
         let rank = |it: &CopyOrigin| {
             let may_be_unsent = it.acknowledged.is_empty() && !it.outbox.is_empty();
             (may_be_unsent, !scope.includes(&it.name))
@@ -402,9 +295,10 @@ impl<S: Shell> Driver<S> {
     /// Acts on a relay that is unrelated to a home. Returns whether the app has a document or a workspace of that home open.
     fn refuse(&self, relay: usize, home: &str) -> bool {
         let error = S::Error::from(Error::UnrelatedRelay(home.to_owned()));
-        (self.provenance.verdicts.borrow_mut()).push((home.to_owned(), false));
+        self.core_mut().provenance.add_verdict(home, false);
         for document in self.documents() {
-            let is_foreign = self.provenance.home_of(&document.name).as_deref() == Some(home);
+            let is_foreign =
+                self.core().provenance.home_of(&document.name).as_deref() == Some(home);
             if is_foreign && document.is_background() {
                 document.close_background();
                 self.fail(&document.name, Goal::Upload, error.clone());
@@ -416,9 +310,9 @@ impl<S: Shell> Driver<S> {
             of == home && matches!(scope, Scope::Name(_)) && !is_open
         });
         let stands = self
+            .core()
             .provenance
-            .doubts
-            .borrow()
+            .doubts()
             .iter()
             .any(|it| it.1 == home);
         if stands {

@@ -10,16 +10,13 @@ use super::{Document, Driver};
 use crate::client::Core;
 use crate::progress::LocalCopy;
 
-const RETRY_MIN: Duration = Duration::from_millis(500);
-const RETRY_MAX: Duration = Duration::from_secs(30);
-
 /// The extra time that a background attempt waits for the storage. It blocks nothing, so it can wait longer than `open` does.
 const EXTRA_PATIENCE: Duration = Duration::from_secs(11);
 
 impl<S: Shell> Driver<S> {
     /// Returns why the storage could not be opened.
     pub fn open_failure(&self) -> Option<S::Error> {
-        self.storage.open_failure.borrow().clone()
+        self.core().storage.open_failure.clone()
     }
 
     pub(super) async fn connect_storage(&self, extra: Duration) -> Result<(), S::Error> {
@@ -29,7 +26,7 @@ impl<S: Shell> Driver<S> {
             }
             return Err(error);
         }
-        if self.storage.open_failure.take().is_some() {
+        if self.core_mut().storage.open_failure.take().is_some() {
             self.update(Core::storage_readable);
         }
         Ok(())
@@ -37,18 +34,15 @@ impl<S: Shell> Driver<S> {
 
     /// Schedules another attempt to reach storage, unless one is pending.
     pub(super) fn schedule_recovery(&self) {
-        let (delay, is_pending) = self.storage.recovery.get();
-        let may_connect = self.shell().may_connect() && self.outdated().is_none();
-        if may_connect && !self.has_ended() && !is_pending {
-            let delay = (delay * 2).clamp(RETRY_MIN, RETRY_MAX);
-            self.storage.recovery.set((delay, true));
-            self.set_deadline(&self.timers.recovery, delay);
+        let shell = self.shell();
+        if shell.may_connect() && self.core_mut().plan_recovery(shell.now()) {
+            self.schedule_timer();
         }
     }
 
     /// Keeps the workspaces from counting as synced until the outbox has been read again.
     pub(super) fn on_read_failure(&self) {
-        self.storage.hides_unsent.set(true);
+        self.core_mut().storage.hides_unsent = true;
         self.schedule_recovery();
     }
 
@@ -56,14 +50,14 @@ impl<S: Shell> Driver<S> {
     pub(super) fn recover(&self) {
         let client = self.shell();
         self.spawn(async move {
-            let (delay, _) = client.storage.recovery.get();
+            let delay = client.core().storage.recovery_delay;
             let mut result = client.connect_storage(EXTRA_PATIENCE + delay).await;
             for document in client.documents() {
                 if result.is_ok() {
                     result = document.attach_storage().await;
                 }
             }
-            client.storage.recovery.set((delay, false));
+            client.core_mut().storage.is_recovering = false;
             match result {
                 Err(_) if client.outdated().is_some() => {}
                 Err(error) if S::is_permanent(&error) => client.emit_all(&Event::Error(error)),
@@ -82,12 +76,12 @@ impl<S: Shell> Driver<S> {
 impl<S: Shell> Document<S> {
     /// Returns whether the document should be stored, and is not yet.
     pub(super) fn awaits_storage(&self) -> bool {
-        !self.persistent.get() && !self.client.setup.borrow().memory && self.client.may_connect()
+        !self.is_persistent() && !self.client.setup().memory && self.client.may_connect()
     }
 
     /// Returns whether the storage is open, and the document's copy could not be read.
     pub(super) fn is_unread(&self) -> bool {
-        !self.persistent.get() && self.client.is_connected()
+        !self.is_persistent() && self.client.is_connected()
     }
 
     /// Merges the stored copy into a document that has worked in memory so far, and stores the result.
@@ -97,12 +91,12 @@ impl<S: Shell> Document<S> {
         if !is_due() {
             return Ok(());
         }
-        let user = client.setup.borrow().owner();
+        let user = client.setup().owner();
         client.connect_storage(Duration::ZERO).await?;
         let (mut copy, failure) = client.read_own_copy(&self.name).await?;
         failure.map_or(Ok(()), Err)?;
         client.read_journal(&self.name, &mut copy).await?;
-        if !is_due() || user != client.setup.borrow().owner() {
+        if !is_due() || user != client.setup().owner() {
             return Ok(());
         }
         client.check_copy(&self.name, &copy, false)?;
@@ -119,7 +113,7 @@ impl<S: Shell> Document<S> {
         client.core_mut().storage_readable();
         self.open_in_core(&local);
         self.ids.borrow_mut().set_salt(salt);
-        self.persistent.set(true);
+        self.state_mut().persistent = true;
         content.store(Write::Owner);
         self.store_snapshot();
         self.inherit_outbox(copy.outbox);

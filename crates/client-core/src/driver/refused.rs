@@ -63,7 +63,7 @@ pub enum Selection<'a> {
 impl<S: Shell> Driver<S> {
     /// Lists the current user's refused work, oldest first. It needs no relay.
     pub async fn refused(&self, selection: Selection<'_>) -> Result<Vec<RefusedWork>, S::Error> {
-        while self.unlisted_refusals.get() > 0 || self.revocations.is_running.get() {
+        while !self.core().has_listed_refusals() {
             self.next_event().await;
         }
         let mut all = Vec::<RefusedWork>::new();
@@ -101,13 +101,13 @@ impl<S: Shell> Driver<S> {
 
     /// Runs the app's decisions about entries one at a time and in order, because a retry rewrites the later entries.
     async fn in_turn<T>(&self, decide: impl AsyncFnOnce() -> T) -> T {
-        let (made, finished) = &self.decisions;
-        let turn = made.replace(made.get() + 1);
-        while finished.get() < turn {
+        let turn = self.core().refused.decisions_made;
+        self.core_mut().refused.decisions_made += 1;
+        while self.core().refused.decisions_finished < turn {
             self.next_event().await;
         }
         let result = decide().await;
-        finished.set(turn + 1);
+        self.core_mut().refused.decisions_finished = turn + 1;
         self.activity.wake();
         result
     }
@@ -130,7 +130,7 @@ impl<S: Shell> Driver<S> {
 
     /// Deletes the attachments that have outlasted their document's copy, once no entry needs them.
     async fn drop_orphaned_files(&self, name: &DocumentName) -> Result<(), S::Error> {
-        let (shell, owner) = (self.shell(), self.setup.borrow().owner());
+        let (shell, owner) = (self.shell(), self.setup().owner());
         let is_unused = |it: Rc<S::Content>| it.is_background() && it.version().is_empty();
         if shell.is_connected()
             && self.entries(Selection::Name(name)).await?.is_empty()
@@ -160,7 +160,7 @@ impl<S: Shell> Driver<S> {
 
     /// Returns the number of commits that were set aside so far, for [`Self::check_set_aside`].
     pub fn set_aside_count(&self) -> usize {
-        self.set_aside.borrow().len()
+        self.core().refused.set_aside.len()
     }
 
     /// Fails with the first refusal for which a commit of a covered document was set aside, after `count` earlier ones.
@@ -169,7 +169,7 @@ impl<S: Shell> Driver<S> {
         count: usize,
         covers: &dyn Fn(&DocumentName) -> bool,
     ) -> Result<(), S::Error> {
-        let all = self.set_aside.borrow();
+        let all = &self.core().refused.set_aside;
         all[count..]
             .iter()
             .find(|it| covers(&it.0))
@@ -180,12 +180,12 @@ impl<S: Shell> Driver<S> {
         &self,
         selection: Selection<'_>,
     ) -> Result<Vec<(DocumentName, Entry)>, S::Error> {
-        let (shell, owner) = (self.shell(), self.setup.borrow().owner());
+        let (shell, owner) = (self.shell(), self.setup().owner());
         let mut rows = Vec::new();
         if shell.is_connected() {
             rows = shell.read_refused(owner).await?;
         }
-        rows.append(&mut self.process.refused(&self.setup.borrow()));
+        rows.append(&mut self.process.refused(&self.setup()));
         rows.retain(|(name, _)| match selection {
             Selection::Name(only) => name == only,
             Selection::Prefix(prefix) => self.core().covers(prefix, name),
@@ -205,7 +205,7 @@ impl<S: Shell> Driver<S> {
 
     /// Queues the deletion of an entry, or a stored document's new one.
     fn set_entry(&self, name: &DocumentName, id: u64, entry: Option<&[u8]>) {
-        let (shell, setup) = (self.shell(), self.setup.borrow().clone());
+        let (shell, setup) = (self.shell(), self.setup());
         self.process.set_refused(&setup, name, id, None);
         if shell.is_connected() {
             shell.store_record(setup.owner(), Record::Refused(name, id, entry));
@@ -223,15 +223,17 @@ impl<S: Shell> Driver<S> {
 
     /// Removes the blocked entry that an earlier instance of an uploaded document may have stored. Many uploads share one read.
     fn end_earlier_blocked(&self, name: &DocumentName, acknowledged: VersionVector) {
-        let mut uploaded = self.uploaded.borrow_mut();
-        uploaded.push((name.clone(), acknowledged));
-        if uploaded.len() > 1 {
+        self.core_mut()
+            .refused
+            .uploaded
+            .push((name.clone(), acknowledged));
+        if self.core().refused.uploaded.len() > 1 {
             return;
         }
         let client = self.retain();
         self.spawn(async move {
             let entries = client.entries(Selection::All).await.unwrap_or_default();
-            let uploaded = client.uploaded.take();
+            let uploaded = std::mem::take(&mut client.core_mut().refused.uploaded);
             for (name, entry) in entries.iter().filter(|it| it.1.id == BLOCKED) {
                 let version = VersionVector::decode(&entry.work).unwrap_or_default();
                 if (uploaded.iter()).any(|it| it.0 == *name && it.1.includes(&version)) {
@@ -280,7 +282,7 @@ impl<S: Shell> Document<S> {
         }
         let work = SetAside::decode(&entry.work).map_err(|_| Error::NoRefusedWork(name.clone()))?;
         content.commit();
-        self.remembers_ids.set(true);
+        self.state_mut().remembers_ids = true;
         self.choose_id(&content);
         // A retry needs an ID that has not written yet.
         if content.version().get(self.ids.borrow().current()) > 0 {
@@ -320,7 +322,7 @@ impl<S: Shell> Document<S> {
         if self.is_stored() {
             client.set_entry(&self.name, id, entry.as_deref());
         } else {
-            (client.process).set_refused(&client.setup.borrow(), &self.name, id, entry.as_deref());
+            (client.process).set_refused(&client.setup(), &self.name, id, entry.as_deref());
         }
     }
 
@@ -351,7 +353,7 @@ impl<S: Shell> Document<S> {
     /// Lists the unsent changes as refused, while they stay in the document.
     pub(super) fn list_as_blocked(&self, refusal: &Refusal) {
         let (client, code) = (&self.client, refusal.error.code);
-        if !self.has_unsent() || self.refusals.listed.replace(Some(code)) == Some(code) {
+        if !self.has_unsent() || self.state_mut().refusals.listed.replace(code) == Some(code) {
             return;
         }
         let entry = Entry {
@@ -363,7 +365,7 @@ impl<S: Shell> Document<S> {
             work: self.progress().to_upload.encode(),
         };
         let document = self.content();
-        client.unlisted_refusals.update(|it| it + 1);
+        client.core_mut().refused.unlisted += 1;
         // The driver is executing a command, so the content cannot be read yet.
         client.spawn(async move {
             let client = &document.client;
@@ -375,7 +377,7 @@ impl<S: Shell> Document<S> {
                 let work = RefusedWork::new(&document.name, &entry, &work);
                 client.on(HostEvent::Refused(&document.name, Some(&work)));
             }
-            client.unlisted_refusals.update(|it| it - 1);
+            client.core_mut().refused.unlisted -= 1;
             client.activity.wake();
         });
     }
@@ -385,8 +387,8 @@ impl<S: Shell> Document<S> {
         if self.has_unsent() {
             return;
         }
-        let may_be_listed = self.refusals.may_be_listed.take();
-        if self.refusals.listed.take().is_some() {
+        let may_be_listed = std::mem::take(&mut self.state_mut().refusals.may_be_listed);
+        if self.state_mut().refusals.listed.take().is_some() {
             self.store_entry(BLOCKED, None);
             self.client.on(HostEvent::Refused(&self.name, None));
         } else if may_be_listed {
@@ -418,7 +420,7 @@ impl<S: Shell> Document<S> {
 
     /// Sets aside each commit that the relay refuses, until it has accepted the others.
     async fn give_up_blocked(&self) -> Result<(), S::Error> {
-        let (client, refusals) = (&self.client, &self.refusals);
+        let client = &self.client;
         if !client.options.settings.has_relay {
             return Err(Error::NotSetAside(self.name.clone()).into());
         }
@@ -430,7 +432,7 @@ impl<S: Shell> Document<S> {
             let (fault, access) = (self.progress().fault, self.progress().access);
             let is_refused = client.node().is_refused(&self.name) || access == Access::Read;
             let Some(Fault::Protocol(error)) =
-                fault.filter(|_| is_refused && !refusals.is_running.get())
+                fault.filter(|_| is_refused && !self.state().refusals.is_running)
             else {
                 if !client.may_reach_relay() {
                     return Err(Error::NotSetAside(self.name.clone()).into());
@@ -449,9 +451,9 @@ impl<S: Shell> Document<S> {
                 _ => Extent::Unsent,
             };
             rounds += 1;
-            refusals.is_running.set(true);
+            self.state_mut().refusals.is_running = true;
             let result = self.set_aside(&error.into(), extent).await;
-            refusals.is_running.set(false);
+            self.state_mut().refusals.is_running = false;
             self.handle_refusals();
             result?;
             if extent != Extent::Commit {

@@ -40,9 +40,9 @@ impl<S: Shell> Driver<S> {
     /// Handles the announcement of a removal. It is applied directly only to documents in memory. Stored documents follow
     /// [`StorageEvent::Removed`](super::StorageEvent::Removed), which is ordered with their writes.
     pub fn on_removal_announced(&self, removal: &dyn Removal) {
-        self.process.remove(&self.setup.borrow().database, removal);
+        self.process.remove(&self.setup().database, removal);
         if removal.kind() == RemovalKind::Wipe {
-            self.lifetime.has_unsent_files.set(false);
+            self.core_mut().lifetime.has_unsent_files = false;
             self.core_mut().outbox_observed(Vec::new());
         }
         self.apply_removal(removal, false);
@@ -58,19 +58,19 @@ impl<S: Shell> Driver<S> {
             self.bar_leased_id();
         }
         if persistent {
-            self.storage.removals.set(self.storage.removals.get() + 1);
-            (self.process).remove_late(&self.setup.borrow().database, removal, &self.mark);
+            self.core_mut().storage.removals += 1;
+            (self.process).remove_late(&self.setup().database, removal, &self.mark);
             if removal.kind() != RemovalKind::SetAside {
                 self.remove_drafts(removal);
             }
         }
         if removal.kind() == RemovalKind::Evict {
             self.open_drafts();
-            return self.store_again(&|it| removal.evicts(&it.name, it.owner.borrow().as_deref()));
+            return self.store_again(&|it| removal.evicts(&it.name, it.owner().as_deref()));
         }
         self.remove_from_workspaces(removal.kind(), persistent);
         let mut documents = self.documents_under(removal);
-        documents.retain(|document| document.persistent.get() == persistent);
+        documents.retain(|document| document.is_persistent() == persistent);
         if !documents.is_empty() {
             self.shell().rejoin_tabs();
         }
@@ -88,7 +88,7 @@ impl<S: Shell> Driver<S> {
 
     fn documents_under(&self, removal: &dyn Removal) -> Vec<Rc<S::Content>> {
         let mut covered = self.documents();
-        covered.retain(|it| removal.covers(&it.name, it.owner.borrow().as_deref()));
+        covered.retain(|it| removal.covers(&it.name, it.owner().as_deref()));
         covered
     }
 
@@ -116,7 +116,7 @@ impl<S: Shell> Document<S> {
     pub(super) fn evict(&self, reason: Error<S::Error>) {
         let content = self.content();
         self.detach();
-        self.persistent.set(false);
+        self.state_mut().persistent = false;
         content.commit();
         content.emit(Event::Evicted(reason.into()));
     }
@@ -124,12 +124,13 @@ impl<S: Shell> Document<S> {
     /// Keeps the unsent changes from the relays, because they are about to be discarded. A [`RemovalKind::DiscardUnsent`] or
     /// [`Self::resume_upload`] ends that.
     pub fn hold_upload(&self) {
-        self.held_exports.borrow_mut().get_or_insert_default();
+        self.state_mut().held_exports.get_or_insert_default();
     }
 
     /// Undoes [`Self::hold_upload`].
     pub fn resume_upload(&self) {
-        for command in self.held_exports.take().into_iter().flatten() {
+        let held = self.state_mut().held_exports.take();
+        for command in held.into_iter().flatten() {
             self.client.execute(&self.client, command);
         }
         self.client.pump();
@@ -137,7 +138,7 @@ impl<S: Shell> Document<S> {
 
     /// Sets the relay's state, which the document takes with the next [`RemovalKind::DiscardUnsent`].
     pub fn set_replacement(&self, state: Vec<u8>) {
-        self.replacement.set(Some(state));
+        self.state_mut().replacement = Some(state);
     }
 
     /// Stops syncing the document, whose content is about to be replaced. The caller attaches it again, and then
@@ -151,12 +152,15 @@ impl<S: Shell> Document<S> {
         content.emit(event);
         // Another copy may have seen the dots that are lost, so their replica IDs must not write again.
         self.restart_ids();
-        self.has_metadata.set(false);
-        self.origin.take();
-        self.outbox.take();
-        self.foreign_entries.take();
-        self.held_exports.take();
-        self.refusals.reset();
+        let state = &mut *self.state_mut();
+        (
+            state.copy.has_metadata,
+            state.copy.origin,
+            state.held_exports,
+        ) = (false, None, None);
+        state.copy.outbox.clear();
+        state.copy.foreign_entries.clear();
+        state.refusals.reset();
     }
 
     /// Empties the document in place and syncs it again.
@@ -167,7 +171,8 @@ impl<S: Shell> Document<S> {
             is_volatile: true,
             ..LocalCopy::default()
         };
-        let is_replaced = content.replace(self.replacement.take().as_deref());
+        let replacement = self.state_mut().replacement.take();
+        let is_replaced = content.replace(replacement.as_deref());
         if is_replaced {
             copy.version = content.version().clone();
             copy.acks.relay = copy.version.clone();

@@ -31,17 +31,19 @@ impl<S: Shell> Document<S> {
     fn must_repair(&self, has_merged: bool) -> bool {
         let (client, content) = (&self.client, self.content());
         let is_current = if client.options.settings.has_relay {
-            self.has_synced.get() && client.has_relay_link() && client.node().is_synced(&self.name)
+            self.state().has_synced
+                && client.has_relay_link()
+                && client.node().is_synced(&self.name)
         } else {
             has_merged
         };
         if content.with_doc(Doc::newly_needs_repair) == Some(true)
             || is_current && self.finds_old_hidden_edits() && self.status().access == Access::Write
         {
-            self.needs_repair.set(true);
+            self.state_mut().needs_repair = true;
         }
-        self.needs_repair.get()
-            && !self.refusals.has_refused_repair.get()
+        self.state().needs_repair
+            && !self.state().refusals.has_refused_repair
             && self.is_open()
             && self.status().access == Access::Write
             && (!client.has_relay_link() || client.node().is_synced(&self.name))
@@ -56,15 +58,15 @@ impl<S: Shell> Document<S> {
             return;
         }
         let (content, now_ms) = (self.content(), self.client.system_time().as_millis());
-        self.needs_repair.set(false);
+        self.state_mut().needs_repair = false;
         content.commit();
-        self.remembers_ids.set(true);
+        self.state_mut().remembers_ids = true;
         self.choose_id(&content);
         let replica = self.ids.borrow().current();
         let seq = content.version().get(replica) + 1;
         let result = content.change(&mut |doc| Ok(repair_delta(doc, now_ms)?));
         match result {
-            Ok(true) => self.refusals.last_repair.set(Some(Dot { replica, seq })),
+            Ok(true) => self.state_mut().refusals.last_repair = Some(Dot { replica, seq }),
             Ok(false) => {}
             Err(error) => content.emit(Event::Error(error)),
         }
@@ -73,13 +75,13 @@ impl<S: Shell> Document<S> {
     /// Schedules [`Self::repair_copies`], and keeps a background document open for it.
     pub(super) fn repair_soon(&self) {
         self.report_hidden_edits();
-        if !self.must_repair(false) || self.is_repairing.replace(true) {
+        if !self.must_repair(false) || std::mem::replace(&mut self.state_mut().is_repairing, true) {
             return;
         }
         let (client, document) = (self.client.retain(), self.content());
         client.core_mut().acquire(&self.name, Goal::Upload);
         self.client.spawn(async move {
-            document.is_repairing.set(false);
+            document.state_mut().is_repairing = false;
             document.repair_copies();
             client.update(|core| core.release(&document.name));
             client.release();

@@ -91,7 +91,7 @@ impl<S: Shell> Driver<S> {
         self.open_draft(&replacement.name);
         let document = self.document(&replacement.name);
         let is_affected = |it: &&std::rc::Rc<S::Content>| {
-            it.persistent.get() && *it.owner.borrow() == replacement.copy.owner
+            it.is_persistent() && it.owner() == replacement.copy.owner
         };
         if let Some(document) = document.as_ref().filter(is_affected)
             && let Err(error) = document.restart_from_storage(replacement)
@@ -105,17 +105,17 @@ impl<S: Shell> Driver<S> {
 impl<S: Shell> Document<S> {
     /// Replaces the stored copy. Returns `false` if that has changed meanwhile.
     pub(super) async fn store_new_copy(&self, copy: NewCopy) -> Result<bool, S::Error> {
-        let (client, restarts) = (&self.client, self.outcomes.borrow().len());
+        let (client, restarts) = (&self.client, self.state().outcomes.len());
         let (entry, is_revocation) = (copy.entry.clone(), copy.plan.is_revocation);
         let is_replaced = client.replace_copy(copy).await?;
-        let has_restarted = self.outcomes.borrow().len() > restarts;
+        let has_restarted = self.state().outcomes.len() > restarts;
         // No restart reports the replacement if the app has closed the document during the write. A document that a wipe or
         // another user has closed is not persistent, and its work must not be shown.
-        let is_closed_by_app = self.persistent.get() && client.document(&self.name).is_none();
+        let is_closed_by_app = self.is_persistent() && client.document(&self.name).is_none();
         if is_replaced && !has_restarted && is_closed_by_app {
             if let Some(entry) = entry {
                 let error = Error::SetAside(entry.code, entry.reason.message.clone());
-                (client.set_aside.borrow_mut()).push((self.name.clone(), error.into()));
+                (client.core_mut().refused.set_aside).push((self.name.clone(), error.into()));
                 client.announce_entry(&self.name, &entry);
             }
             if is_revocation {
@@ -162,8 +162,8 @@ impl<S: Shell> Document<S> {
         if let Some((_, salt)) = copy.metadata {
             self.ids.borrow_mut().set_salt(salt);
         }
-        self.has_metadata.set(copy.metadata.is_some());
-        self.origin.replace(copy.origin);
+        self.state_mut().copy.has_metadata = copy.metadata.is_some();
+        self.state_mut().copy.origin = copy.origin;
         self.inherit_outbox(copy.outbox);
         content.store(Write::Owner);
         self.attach(
@@ -230,9 +230,8 @@ impl<S: Shell> Document<S> {
             false,
         );
         self.store_entry(BLOCKED, None);
-        (self.client.process).update_refused(&self.client.setup.borrow(), &self.name, &|it| {
-            new.renumber(it)
-        });
+        (self.client.process)
+            .update_refused(&self.client.setup(), &self.name, &|it| new.renumber(it));
         self.store_entry(entry.id, new.entry.as_ref());
         self.finish_restart(&new.commits, vec![outcome], &[entry]);
         self.client.rescan_workspaces();
@@ -259,9 +258,10 @@ impl<S: Shell> Document<S> {
         for mut outcome in outcomes {
             outcome.successor.clone_from(&successor);
             if !is_revoked || entries.iter().any(|it| !it.work.is_empty()) {
-                (client.set_aside.borrow_mut()).push((self.name.clone(), outcome.error.clone()));
+                (client.core_mut().refused.set_aside)
+                    .push((self.name.clone(), outcome.error.clone()));
             }
-            self.outcomes.borrow_mut().push(outcome);
+            self.state_mut().outcomes.push(outcome);
         }
         for delta in merged {
             self.submit_local(delta.clone());
@@ -282,7 +282,7 @@ impl<S: Shell> Document<S> {
     /// # Errors
     /// The refusal for which it was set aside.
     pub fn locate(&self, mut dot: Dot) -> Result<Dot, S::Error> {
-        for outcome in &*self.outcomes.borrow() {
+        for outcome in &self.state().outcomes {
             let is_lost = outcome.lost.1.contains(dot) && !outcome.lost.0.contains(dot);
             match outcome
                 .replay
@@ -302,7 +302,7 @@ impl<S: Shell> Document<S> {
     /// # Errors
     /// The refusal for which one of its changes was set aside.
     pub fn check_version(&self, version: &VersionVector) -> Result<(), S::Error> {
-        let outcomes = self.outcomes.borrow();
+        let outcomes = &self.state().outcomes;
         let is_gone =
             |it: &&Outcome<_>| it.affects(version) && !self.content().version().includes(version);
         outcomes
@@ -314,15 +314,13 @@ impl<S: Shell> Document<S> {
     /// Returns the version that has taken the place of one from which a change was set aside.
     pub(super) fn successor(&self, version: &VersionVector) -> Option<VersionVector> {
         self.check_version(version).err()?;
-        self.outcomes.borrow().last().map(|it| it.successor.clone())
+        self.state().outcomes.last().map(|it| it.successor.clone())
     }
 
     /// Returns the first replacement that has set aside a commit of this delta. Its sender has not learned of that yet.
     pub(super) fn outdating_plan(&self, delta: &[u8]) -> Option<Plan> {
-        let mut plans = self
-            .client
-            .plans(&self.name, self.owner.borrow().as_deref());
-        plans.extend(self.outcomes.borrow().iter().map(|it| it.plan.clone()));
+        let mut plans = self.client.plans(&self.name, self.owner().as_deref());
+        plans.extend(self.state().outcomes.iter().map(|it| it.plan.clone()));
         plans.retain(|it| !self.content().version().contains(it.refused));
         let (_, to) = Delta::span(plans.first().and(Some(delta))?).ok()?;
         plans.into_iter().find(|it| to.contains(it.refused))

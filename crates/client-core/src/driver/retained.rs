@@ -14,15 +14,12 @@ use driftwood_sync::{DocumentName, Level};
 use super::io::{Content as _, Event, Shell, Stage};
 use super::{Document, Owner, Removal, RemovalKind, Setup, fingerprint};
 use crate::account::Destination;
+use crate::client::lifetime::RECENT_IDS;
 use crate::identity::PreviousIds;
 use crate::refused::BLOCKED;
 
 /// The total size of the kept documents that have no unsent changes. The oldest are dropped first.
 const CACHE_BYTES: usize = 32 << 20;
-
-/// The replica IDs of at least this many closed documents are remembered, and of at most twice as many. Forgetting them can cost a
-/// document one more ID, as a restart can.
-pub(super) const RECENT_IDS: usize = 2_048;
 
 struct Retained {
     setup: Setup,
@@ -62,14 +59,17 @@ impl Retained {
 
 /// The memory that all clients of a process or page share.
 #[derive(Default)]
-pub struct Process {
+pub struct Process(RefCell<Memory>);
+
+#[derive(Default)]
+struct Memory {
     /// The IDs that must never be forgotten, the recent ones, and those before them.
-    previous_ids: RefCell<[BTreeMap<String, PreviousIds>; 3]>,
-    retained: RefCell<Vec<Retained>>,
+    previous_ids: [BTreeMap<String, PreviousIds>; 3],
+    retained: Vec<Retained>,
     /// The refused work of documents without storage. The `state` of each is an encoded entry.
-    refused: RefCell<Vec<(u64, Retained)>>,
+    refused: Vec<(u64, Retained)>,
     /// The accounts that the app has switched offline.
-    switched_off: RefCell<Vec<Setup>>,
+    switched_off: Vec<Setup>,
 }
 
 fn key(setup: &Setup, owner: Option<&str>, name: &DocumentName) -> String {
@@ -86,7 +86,8 @@ impl Process {
         owner: Option<&str>,
         name: &DocumentName,
     ) -> Option<PreviousIds> {
-        let (key, mut all) = (key(setup, owner, name), self.previous_ids.borrow_mut());
+        let key = key(setup, owner, name);
+        let all = &mut self.0.borrow_mut().previous_ids;
         all.iter_mut().find_map(|it| it.remove(&key))
     }
 
@@ -98,7 +99,7 @@ impl Process {
         lacks_changes: bool,
     ) {
         self.take_ids(setup, owner, name);
-        let [needed, recent, older] = &mut *self.previous_ids.borrow_mut();
+        let [needed, recent, older] = &mut self.0.borrow_mut().previous_ids;
         if recent.len() >= RECENT_IDS {
             *older = std::mem::take(recent);
         }
@@ -108,18 +109,18 @@ impl Process {
     /// See [`PreviousIds::surrender`].
     pub(super) fn surrender_id(&self, setup: &Setup, name: &DocumentName) -> Option<Dot> {
         let key = key(setup, setup.owner().as_deref(), name);
-        let mut all = self.previous_ids.borrow_mut();
+        let all = &mut self.0.borrow_mut().previous_ids;
         all.iter_mut().find_map(|it| it.get_mut(&key))?.surrender()
     }
 
     pub(super) fn is_switched_off(&self, setup: &Setup) -> bool {
-        let all = self.switched_off.borrow();
+        let all = &self.0.borrow().switched_off;
         !setup.isolated && all.iter().any(|it| it.is_same_account(setup))
     }
 
     /// Decides whether the next clients of an account start [switched off](super::Driver::set_offline).
     pub fn set_switch(&self, setup: &Setup, is_off: bool) {
-        let mut all = self.switched_off.borrow_mut();
+        let all = &mut self.0.borrow_mut().switched_off;
         all.retain(|it| !it.is_same_account(setup));
         if is_off && setup.scope.is_none() {
             all.push(setup.clone());
@@ -127,7 +128,7 @@ impl Process {
     }
 
     fn unsent_where(&self, wanted: &dyn Fn(&Retained) -> bool) -> Vec<(DocumentName, Destination)> {
-        let all = self.retained.borrow();
+        let all = &self.0.borrow().retained;
         let unsent = all.iter().filter(|it| it.is_unsent && wanted(it));
         unsent.map(|it| (it.name.clone(), it.entry())).collect()
     }
@@ -147,11 +148,11 @@ impl Process {
     }
 
     pub(super) fn has_retained(&self, setup: &Setup, name: &DocumentName) -> bool {
-        (self.retained.borrow().iter()).any(|it| it.name == *name && it.is_for(setup))
+        (self.0.borrow().retained.iter()).any(|it| it.name == *name && it.is_for(setup))
     }
 
     fn drop_where(&self, is_dropped: &dyn Fn(&Retained) -> bool) {
-        self.retained.borrow_mut().retain(|it| !is_dropped(it));
+        self.0.borrow_mut().retained.retain(|it| !is_dropped(it));
     }
 
     /// Drops some of the kept documents that have no unsent changes.
@@ -170,17 +171,17 @@ impl Process {
     pub(super) fn end_scope(&self, setup: &Setup) {
         if setup.scope.is_some() && !setup.isolated {
             self.drop_where(&|it| it.setup.scope == setup.scope);
-            (self.refused.borrow_mut()).retain(|it| it.1.setup.scope != setup.scope);
+            (self.0.borrow_mut().refused).retain(|it| it.1.setup.scope != setup.scope);
         }
     }
 
     /// Drops the kept content of removed copies. A wipe also resets the offline switch.
     pub fn remove(&self, database: &str, removal: &dyn Removal) {
         if removal.kind() == RemovalKind::Wipe {
-            (self.switched_off.borrow_mut()).retain(|it| it.database != database);
+            (self.0.borrow_mut().switched_off).retain(|it| it.database != database);
         }
         self.drop_where(&|it| it.is_removed(database, removal));
-        (self.refused.borrow_mut()).retain(|it| !it.1.is_removed(database, removal));
+        (self.0.borrow_mut().refused).retain(|it| !it.1.is_removed(database, removal));
     }
 
     /// Drops the documents that a client has closed between the announcement of a removal and its reading of it. Other kept
@@ -198,7 +199,7 @@ impl Process {
         id: u64,
         entry: Option<&[u8]>,
     ) {
-        let mut all = self.refused.borrow_mut();
+        let all = &mut self.0.borrow_mut().refused;
         all.retain(|it| !(it.0 == id && it.1.name == *name && it.1.is_for(setup)));
         if let Some(entry) = entry {
             let kept = Retained {
@@ -221,7 +222,7 @@ impl Process {
         name: &DocumentName,
         update: &dyn Fn(&[u8]) -> Option<Vec<u8>>,
     ) {
-        for (_, it) in &mut *self.refused.borrow_mut() {
+        for (_, it) in &mut self.0.borrow_mut().refused {
             if let Some(entry) = (it.name == *name && it.is_for(setup))
                 .then(|| update(&it.state))
                 .flatten()
@@ -233,7 +234,7 @@ impl Process {
 
     /// Returns the owners and names of a database's documents whose set-aside work exists only in memory.
     pub fn set_aside_in(&self, database: &str) -> Vec<(Owner, DocumentName)> {
-        let all = self.refused.borrow();
+        let all = &self.0.borrow().refused;
         all.iter()
             .filter(|(id, it)| *id != BLOCKED && it.setup.database == database)
             .map(|(_, it)| (it.owner.clone(), it.name.clone()))
@@ -241,7 +242,7 @@ impl Process {
     }
 
     pub(super) fn refused(&self, setup: &Setup) -> Vec<(DocumentName, Vec<u8>)> {
-        let all = self.refused.borrow();
+        let all = &self.0.borrow().refused;
         let own = all.iter().map(|it| &it.1).filter(|it| it.is_for(setup));
         own.map(|it| (it.name.clone(), it.state.to_vec())).collect()
     }
@@ -250,11 +251,11 @@ impl Process {
 impl<S: Shell> Document<S> {
     /// Keeps a closing document in memory if it has unsent changes, or if reopening it would otherwise add a replica ID.
     pub(super) fn keep_in_memory(&self) {
-        let (content, setup) = (self.content(), self.client.setup.borrow().clone());
+        let (content, setup) = (self.content(), self.client.setup());
         content.on(Stage::ClosingUnstored);
         let is_unsaved = self.unsaved(Level::Local) > 0;
         let is_unwritten =
-            is_unsaved && self.persistent.get() && self.client.write_failure().is_some();
+            is_unsaved && self.is_persistent() && self.client.write_failure().is_some();
         let (is_unsent, is_cached) = if setup.relays.is_empty() {
             // The storage fails or has not answered yet. The next `open` stores these changes.
             (is_unwritten || is_unsaved && self.awaits_storage(), false)
@@ -265,17 +266,17 @@ impl<S: Shell> Document<S> {
             return;
         }
         if is_unwritten {
-            (self.client.storage.unwritten.borrow_mut()).insert(self.name.clone());
+            (self.client.core_mut().storage.unwritten).insert(self.name.clone());
         }
-        let all = &mut *self.client.process.retained.borrow_mut();
+        let all = &mut self.client.process.0.borrow_mut().retained;
         all.push(Retained {
-            setup,
+            setup: Setup::clone(&setup),
             name: self.name.clone(),
-            owner: self.owner.borrow().clone(),
+            owner: self.owner(),
             state: content.encode_whole().into(),
             is_unsent,
             is_cached,
-            writer: if self.persistent.get() {
+            writer: if self.is_persistent() {
                 Rc::downgrade(&self.client.mark)
             } else {
                 Weak::new()
@@ -295,11 +296,9 @@ impl<S: Shell> Document<S> {
     /// Merges the kept state into a document that was just opened. For a background document it stays kept until
     /// [`Self::forget_retained`].
     pub(super) fn restore_retained(&self) {
-        let (content, retained) = (self.content(), &self.client.process.retained);
-        if retained.borrow().is_empty() {
-            return;
-        }
-        let (mut all, setup) = (retained.take(), self.client.setup.borrow().clone());
+        let (content, memory) = (self.content(), &self.client.process.0);
+        let mut all = std::mem::take(&mut memory.borrow_mut().retained);
+        let setup = self.client.setup();
         all.retain(|it| {
             if it.name != self.name || !it.is_for(&setup) || setup.isolated {
                 return true;
@@ -316,13 +315,12 @@ impl<S: Shell> Document<S> {
             self.is_background()
         });
         // The commits can have closed other documents.
-        all.append(&mut retained.take());
-        retained.replace(all);
+        memory.borrow_mut().retained.splice(..0, all);
     }
 
     /// Drops the kept state, which this background document has merged.
     pub(super) fn forget_retained(&self) {
-        let setup = self.client.setup.borrow();
+        let setup = self.client.setup();
         (self.client.process).drop_where(&|it| it.name == self.name && it.is_for(&setup));
     }
 }

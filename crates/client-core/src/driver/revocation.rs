@@ -3,10 +3,8 @@
 //! The removal is a [replacement](super::replacement) with an empty copy, so the unsent work becomes an entry in the same transaction.
 //! Only the relays' answer to an open document counts. A workspace therefore opens each copy that its listing shows as forbidden.
 
-use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use driftwood_crdt::ordered::BTreeSet;
 use driftwood_crdt::{Doc, Dot, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, DocumentState, ErrorCode, ProtocolError, WorkspaceEntry};
 
@@ -16,47 +14,27 @@ use super::set_aside::{ATTEMPTS_MAX, Extent, Refusal, within};
 use super::{Document, Driver, Error};
 use crate::progress::Fault;
 use crate::refused::BLOCKED;
-use crate::status::Goal;
 
 /// The most documents that are open for a check at once.
 const CHECKS_MAX: usize = 32;
 
-#[derive(Default)]
-pub(super) struct Revocations {
-    /// The documents to check. Each is held in the core.
-    suspects: RefCell<BTreeSet<DocumentName>>,
-    pub(super) is_running: Cell<bool>,
-    /// The documents whose copy a denial does not remove, until a relay serves them or the grants change. Such a copy is this
-    /// device's own creation, or another tab has stored it with a better token.
-    pub(super) spared: RefCell<BTreeSet<DocumentName>>,
-}
-
 impl<S: Shell> Driver<S> {
-    /// Returns whether this client speaks for the user whose copies it holds, and can hear from all of its relays.
-    fn may_revoke(&self) -> bool {
-        let setup = self.setup.borrow();
-        // A data folder has one user, so the Rust client does not read the token's.
-        let has_user =
-            setup.user().is_some() || setup.login.is_some() && !self.options.has_outbox();
-        has_user && !setup.isolated && self.has_all_relay_links()
-    }
-
     pub(super) fn spare(&self, name: &DocumentName) {
-        self.revocations.spared.borrow_mut().insert(name.clone());
+        self.core_mut().revocations.spared.insert(name.clone());
     }
 
     fn is_spared(&self, name: &DocumentName) -> bool {
-        self.revocations.spared.borrow().contains(name)
+        self.core().revocations.spared.contains(name)
     }
 
     /// Handles a workspace's new or changed entry.
     pub(super) fn review_entry(&self, entry: &WorkspaceEntry) {
         let name = entry.name();
         if entry.is_listed() && entry.is_stored() {
-            self.revocations.spared.borrow_mut().remove(name);
+            self.core_mut().revocations.spared.remove(name);
         } else if entry.state() == DocumentState::Forbidden
             && !self.is_spared(name)
-            && self.may_revoke()
+            && self.core().may_revoke()
         {
             self.suspect(name);
         }
@@ -80,17 +58,20 @@ impl<S: Shell> Driver<S> {
     }
 
     fn suspect(&self, name: &DocumentName) {
-        if self.revocations.suspects.borrow_mut().insert(name.clone()) {
-            self.core_mut().acquire(name, Goal::Upload);
-        }
-        if self.revocations.is_running.replace(true) {
+        if !self.core_mut().suspect(name) {
             return;
         }
         let client = self.retain();
         self.spawn(async move {
-            let suspects = &client.revocations.suspects;
-            while !suspects.borrow().is_empty() {
-                let names: Vec<_> = suspects.borrow().iter().take(CHECKS_MAX).cloned().collect();
+            while !client.core().revocations.suspects.is_empty() {
+                let names: Vec<_> = client
+                    .core()
+                    .revocations
+                    .suspects
+                    .iter()
+                    .take(CHECKS_MAX)
+                    .cloned()
+                    .collect();
                 let mut unchecked = names.clone();
                 for _ in 0..ATTEMPTS_MAX {
                     if !unchecked.is_empty() {
@@ -98,11 +79,11 @@ impl<S: Shell> Driver<S> {
                     }
                 }
                 for name in &names {
-                    suspects.borrow_mut().remove(name);
+                    client.core_mut().revocations.suspects.remove(name);
                     client.update(|core| core.release(name));
                 }
             }
-            client.revocations.is_running.set(false);
+            client.core_mut().revocations.is_running = false;
             client.wake_workspaces();
             client.activity.wake();
             client.release();
@@ -112,13 +93,13 @@ impl<S: Shell> Driver<S> {
     /// Returns the documents that were closed during their check, and whose stored copy still needs one.
     async fn check_suspects(&self, names: &[DocumentName]) -> Vec<DocumentName> {
         // On a server, one caller's narrow token says nothing about the same user's other tokens.
-        let serves_caller = self.setup.borrow().serves_caller();
+        let serves_caller = self.setup().serves_caller();
         let is_shared = serves_caller && self.may_have_foreign_grants().await;
         let mut documents = Vec::new();
         for name in names {
             if is_shared {
                 self.spare(name);
-            } else if self.may_revoke() {
+            } else if self.core().may_revoke() {
                 let _repeated_in_the_next_round = self.find_or_open(name).await;
             }
             documents.extend(self.document(name));
@@ -128,7 +109,7 @@ impl<S: Shell> Driver<S> {
             let waiting =
                 open.filter(|it| core.awaits_rights() || core.node().awaits_download(&it.name));
             match waiting.count() {
-                count if count > 0 && self.may_revoke() => Step::Pending(count as u64),
+                count if count > 0 && self.core().may_revoke() => Step::Pending(count as u64),
                 _ => Step::Done,
             }
         };
@@ -139,7 +120,7 @@ impl<S: Shell> Driver<S> {
             }
             document.report_denial();
         }
-        documents.retain(|it| !it.is_open() && it.persistent.get() && !self.is_spared(&it.name));
+        documents.retain(|it| !it.is_open() && it.is_persistent() && !self.is_spared(&it.name));
         documents.iter().map(|it| it.name.clone()).collect()
     }
 
@@ -183,7 +164,7 @@ impl<S: Shell> Document<S> {
         };
         let is_denied = error.code == ErrorCode::Forbidden
             && self.is_open()
-            && client.may_revoke()
+            && client.core().may_revoke()
             && client.node().is_denied(&self.name);
         is_denied.then_some(error)
     }
@@ -198,7 +179,7 @@ impl<S: Shell> Document<S> {
         };
         self.denial().is_some()
             && !self.served().is_empty()
-            && (self.has_synced.get() || !client.is_spared(name))
+            && (self.state().has_synced || !client.is_spared(name))
             && !is_unasked()
     }
 
@@ -206,7 +187,7 @@ impl<S: Shell> Document<S> {
     pub(super) fn on_forbidden(&self, error: ProtocolError) -> bool {
         let is_lost = self.has_lost_access();
         if is_lost {
-            self.refusals.denial.set(Some(error));
+            self.state_mut().refusals.denial = Some(error);
             self.client.suspect(&self.name);
         }
         self.spare_if_never_served();
@@ -221,7 +202,8 @@ impl<S: Shell> Document<S> {
 
     /// Reports a denial whose copy has stayed after all.
     fn report_denial(&self) {
-        if let Some(error) = self.refusals.denial.take() {
+        let denial = self.state_mut().refusals.denial.take();
+        if let Some(error) = denial {
             self.keep_refusal(&error.into());
         }
     }
@@ -284,7 +266,7 @@ impl<S: Shell> Document<S> {
 
     /// Handles the removal of the copy by this client or another. An open document has restarted without content.
     pub(super) fn on_revoked(&self) {
-        self.has_synced.set(false);
+        self.state_mut().has_synced = false;
         self.forget_retained();
         self.client.core_mut().mark_revoked(&self.name);
         self.content().on(Stage::Revoked);

@@ -6,7 +6,7 @@ use driftwood_sync::{DocumentName, Level};
 
 use super::io::Shell;
 use super::{Document, Driver, Error, State};
-use crate::client::Core;
+use crate::client::{Core, Timer};
 
 /// How long a closing document or workspace waits for an upload that makes no progress.
 pub(super) const CLOSE_UPLOAD_TIME: Duration = Duration::from_secs(5);
@@ -14,7 +14,7 @@ pub(super) const CLOSE_UPLOAD_TIME: Duration = Duration::from_secs(5);
 impl<S: Shell> Driver<S> {
     /// Repeats a failed write at once, because the app begins to wait for it. Pass the result to [`Self::write_failure_since`].
     pub fn begin_storage_wait(&self) -> u32 {
-        let (shell, failures) = (self.shell(), self.storage.failures.get());
+        let (shell, failures) = (self.shell(), self.core().storage.failures);
         if shell.write_failure().is_some() {
             shell.commit_now();
         }
@@ -24,7 +24,7 @@ impl<S: Shell> Driver<S> {
     /// Returns why storage has failed since [`Self::begin_storage_wait`]. A single failure does not count, because a browser
     /// can lose its connection to a working database.
     pub fn write_failure_since(&self, failures: u32) -> Option<S::Error> {
-        let is_lasting = self.storage.failures.get() > failures && self.storage.has_retry_failed();
+        let is_lasting = self.core().storage.keeps_failing_since(failures);
         self.shell().write_failure().filter(|_| is_lasting)
     }
 
@@ -36,14 +36,14 @@ impl<S: Shell> Driver<S> {
         let Some(due) = self.login_retry_deadline() else {
             return self.refusal();
         };
-        self.emit_status_at(due);
+        self.set_deadline(Timer::Status, due);
         None
     }
 
     /// Returns the closed documents whose unsent changes exist only in memory, and that no open workspace looks after.
     fn volatile_unsent(&self, covers: &dyn Fn(&DocumentName) -> bool) -> Vec<DocumentName> {
         // A storage that is only late or failing gets the changes when it recovers.
-        if !self.setup.borrow().memory && self.shell().may_connect() {
+        if !self.setup().memory && self.shell().may_connect() {
             return Vec::new();
         }
         self.kept_unsent(covers)
@@ -51,7 +51,7 @@ impl<S: Shell> Driver<S> {
 
     /// Returns the closed documents that are kept in memory for their unsent changes, and that no open workspace looks after.
     fn kept_unsent(&self, covers: &dyn Fn(&DocumentName) -> bool) -> Vec<DocumentName> {
-        let kept = self.process.unsent_for(&self.setup.borrow());
+        let kept = self.process.unsent_for(&self.setup());
         let mut names: Vec<_> = kept.into_iter().map(|(name, _)| name).collect();
         names.retain(|name| {
             covers(name)
@@ -64,7 +64,7 @@ impl<S: Shell> Driver<S> {
     /// Returns the documents that the app has closed, and whose changes are neither written nor acknowledged.
     fn unwritten_unsent(&self, covers: &dyn Fn(&DocumentName) -> bool) -> Vec<DocumentName> {
         let mut names =
-            self.kept_unsent(&|it| covers(it) && self.storage.unwritten.borrow().contains(it));
+            self.kept_unsent(&|it| covers(it) && self.core().storage.unwritten.contains(it));
         for document in self.documents() {
             let name = &document.name;
             let is_left = document.is_background() && !self.has_open_workspace_for(name);
@@ -83,10 +83,9 @@ impl<S: Shell> Driver<S> {
         &self,
         covers: &dyn Fn(&DocumentName) -> bool,
     ) -> Result<(), S::Error> {
-        let running = &self.lifetime.volatile_uploads;
-        running.set(running.get() + 1);
+        self.core_mut().lifetime.volatile_uploads += 1;
         let result = self.upload_kept(&|| self.volatile_unsent(covers)).await;
-        running.set(running.get() - 1);
+        self.core_mut().lifetime.volatile_uploads -= 1;
         let (names, refusal) = self.volatile_refused(covers);
         result.and(refusal.map_or(Ok(()), |it| Err(Error::Unsent(names, Some(it)).into())))
     }
@@ -96,8 +95,8 @@ impl<S: Shell> Driver<S> {
         &self,
         covers: &dyn Fn(&DocumentName) -> bool,
     ) -> (Vec<DocumentName>, Option<S::Error>) {
-        let (all, mut names) = (self.set_aside.borrow(), Vec::new());
-        for (name, _) in self.process.refused(&self.setup.borrow()) {
+        let (all, mut names) = (&self.core().refused.set_aside, Vec::new());
+        for (name, _) in self.process.refused(&self.setup()) {
             if covers(&name)
                 && all.iter().any(|it| it.0 == name)
                 && !self.has_open_workspace_for(&name)
@@ -124,7 +123,7 @@ impl<S: Shell> Driver<S> {
             return Ok(());
         }
         let failures = self.begin_storage_wait();
-        while failure().is_some() && self.storage.failures.get() == failures {
+        while failure().is_some() && self.core().storage.failures == failures {
             self.next_event().await;
         }
         self.end_backoff();

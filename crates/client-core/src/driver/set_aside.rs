@@ -1,7 +1,6 @@
 //! Takes a refused commit out of an open document, so that the later ones can be uploaded. `docs/internals/refusals.md` has the reasons
 //! for each step.
 
-use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,43 +48,41 @@ impl From<ProtocolError> for Refusal {
 
 /// A document's state for setting commits aside.
 #[derive(Default)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Refusals {
     /// The deltas that are not stored yet. Without storage, those that no relay has acknowledged.
-    pub(super) commits: RefCell<VecDeque<Arc<[u8]>>>,
-    sends_singly: Cell<bool>,
-    correction: RefCell<Option<Correction>>,
+    pub(super) commits: VecDeque<Arc<[u8]>>,
+    sends_singly: bool,
+    correction: Option<Correction>,
     /// The reason for the next `RULE_REFUSED`.
-    announced: RefCell<Option<(VersionVector, Reason)>>,
+    announced: Option<(VersionVector, Reason)>,
     /// The first refusal that has not been handled.
-    pending: RefCell<Option<Refusal>>,
+    pending: Option<Refusal>,
     /// Whether a task handles refusals.
-    pub(super) is_running: Cell<bool>,
+    pub(super) is_running: bool,
     /// The relays' answer to the last withdrawal.
-    answer: RefCell<Option<VersionVector>>,
-    download: RefCell<Option<Doc>>,
+    answer: Option<VersionVector>,
+    download: Option<Doc>,
     /// The number of times that the content was replaced.
-    pub(super) resets: Cell<u32>,
+    pub(super) resets: u32,
     /// The code of the blocked entry that this instance has stored.
-    pub(super) listed: Cell<Option<ErrorCode>>,
+    pub(super) listed: Option<ErrorCode>,
     /// Whether the copy had unsent changes when it was read, so that an earlier instance may have stored such an entry.
-    pub(super) may_be_listed: Cell<bool>,
+    pub(super) may_be_listed: bool,
     /// A denial that the app has not heard of, because the copy is about to be [removed](super::revocation).
-    pub(super) denial: Cell<Option<ProtocolError>>,
+    pub(super) denial: Option<ProtocolError>,
     /// The first dot of the last automatic repair.
-    pub(super) last_repair: Cell<Option<Dot>>,
-    pub(super) has_refused_repair: Cell<bool>,
+    pub(super) last_repair: Option<Dot>,
+    pub(super) has_refused_repair: bool,
 }
 
 impl Refusals {
     /// Forgets all that concerns the content, which is about to be replaced.
-    pub(super) fn reset(&self) {
-        self.resets.update(|it| it + 1);
-        self.commits.take();
-        self.pending.take();
-        self.denial.take();
-        self.sends_singly.set(false);
-        self.correction.take();
-        self.listed.set(None);
+    pub(super) fn reset(&mut self) {
+        self.resets += 1;
+        self.commits.clear();
+        (self.pending, self.denial, self.correction, self.listed) = (None, None, None, None);
+        self.sends_singly = false;
     }
 }
 
@@ -120,32 +117,32 @@ pub(super) fn within(version: &VersionVector, limit: &VersionVector) -> VersionV
 impl<S: Shell> Document<S> {
     /// Keeps a delta that is being stored, until [`Self::forget_safe_commits`].
     pub(super) fn keep_commit(&self, delta: &Arc<[u8]>, is_unsent: bool) {
-        let mut commits = self.refusals.commits.borrow_mut();
-        let is_needed =
-            is_unsent || self.persistent.get() && self.client.options.settings.has_relay;
+        let is_needed = is_unsent || self.is_persistent() && self.client.options.settings.has_relay;
+        let commits = &mut self.state_mut().refusals.commits;
         if is_needed && commits.len() < COMMITS_MAX {
             commits.push_back(delta.clone());
         }
     }
 
     pub(super) fn forget_safe_commits(&self) {
-        let (refusals, progress) = (&self.refusals, self.progress());
-        let safe = progress.saved(if self.persistent.get() {
+        let progress = self.progress();
+        let safe = progress.saved(if self.is_persistent() {
             Level::Local
         } else {
             Level::Relay
         });
+        let refusals = &mut self.state_mut().refusals;
         if progress.unsent() == 0 {
-            refusals.sends_singly.set(false);
-            refusals.correction.take();
+            refusals.sends_singly = false;
+            refusals.correction = None;
         }
         // A running read of the storage may miss a commit that becomes durable now.
-        if refusals.is_running.get() || refusals.sends_singly.get() {
+        if refusals.is_running || refusals.sends_singly {
             return;
         }
         let is_safe =
             |delta: &mut Arc<[u8]>| Delta::span(delta).is_ok_and(|it| safe.includes(&it.1));
-        let mut commits = refusals.commits.borrow_mut();
+        let commits = &mut refusals.commits;
         if safe.includes(&progress.queued) {
             commits.clear();
         }
@@ -169,7 +166,7 @@ impl<S: Shell> Document<S> {
     }
 
     async fn stored_commits(&self, since: &VersionVector) -> Result<StoredCommits, S::Error> {
-        let (client, owner) = (&self.client, self.owner.borrow().clone());
+        let (client, owner) = (&self.client, self.owner());
         if !self.is_stored() {
             return Ok(StoredCommits::default());
         }
@@ -186,24 +183,24 @@ impl<S: Shell> Document<S> {
         self.client.pump();
         stored
             .deltas
-            .extend(self.refusals.commits.borrow().iter().cloned());
+            .extend(self.state().refusals.commits.iter().cloned());
         self.read(|doc| std::mem::take(&mut stored).order(doc, since))
     }
 
     pub(super) fn sends_singly(&self) -> bool {
-        self.refusals.sends_singly.get()
+        self.state().refusals.sends_singly
     }
 
     /// Answers [`Command::Export`] with one delta for each commit.
     pub(super) fn export_singly(&self, link: LinkId, since: VersionVector) {
         let (client, document) = (self.client.shell(), self.content());
-        let resets = self.refusals.resets.get();
+        let resets = self.state().refusals.resets;
         self.client.spawn(async move {
             let stored = document.stored_commits(&since).await.unwrap_or_default();
             let (name, anchors) = (document.name.clone(), Vec::new());
             if document.is_current(resets) {
                 let mut commits = document.commits(stored, &since).unwrap_or_default();
-                if let Some(correction) = &*document.refusals.correction.borrow() {
+                if let Some(correction) = &document.state().refusals.correction {
                     correction.substitute(&mut commits);
                 }
                 let deltas = commits.into_iter().map(|it| it.bytes).collect();
@@ -227,24 +224,23 @@ impl<S: Shell> Document<S> {
 
     /// Returns whether the document is open, and has not been reset since it had this count.
     fn is_current(&self, resets: u32) -> bool {
-        self.is_open() && self.refusals.resets.get() == resets
+        self.is_open() && self.state().refusals.resets == resets
     }
 
     pub(super) fn on_withdrawal_event(&self, event: &NodeEvent) {
-        let refusals = &self.refusals;
+        let refusals = &mut self.state_mut().refusals;
         match event {
             NodeEvent::Refusal { to, reason, .. } => {
-                refusals
-                    .announced
-                    .replace(Some((to.clone(), reason.clone())));
+                refusals.announced = Some((to.clone(), reason.clone()));
             }
             NodeEvent::Withdrawn { version, .. } => {
                 // Any further refusal concerns an upload from before the withdrawal, and will be repeated.
-                refusals.pending.take();
-                refusals.answer.replace(Some(version.clone()));
+                refusals.pending = None;
+                refusals.answer = Some(version.clone());
             }
             NodeEvent::Downloaded { delta, .. } => {
-                (refusals.download.borrow_mut())
+                refusals
+                    .download
                     .take_if(|it| it.merge_without_events(delta).is_err());
             }
             _ => {}
@@ -254,31 +250,34 @@ impl<S: Shell> Document<S> {
     /// Handles an error about this document that does not come from a sibling tab.
     pub(super) fn on_refusal(&self, error: ProtocolError, is_from_link: bool, impact: Impact) {
         let mut refusal = Refusal::from(error);
-        if let Some((to, reason)) = self.refusals.announced.take() {
+        if let Some((to, reason)) = self.state_mut().refusals.announced.take() {
             (refusal.to, refusal.reason) = (Some(to), reason);
         }
         if impact == Impact::Document && stays_in_document(error.code) {
             self.list_as_blocked(&refusal);
         } else if leaves_document(error, is_from_link) {
-            self.refusals.pending.borrow_mut().get_or_insert(refusal);
+            self.state_mut().refusals.pending.get_or_insert(refusal);
             self.handle_refusals();
         }
     }
 
     /// Starts the task that handles the pending refusals, unless it is running.
     pub(super) fn handle_refusals(&self) {
-        if self.refusals.pending.borrow().is_none() || self.refusals.is_running.replace(true) {
+        if self.state().refusals.pending.is_none()
+            || std::mem::replace(&mut self.state_mut().refusals.is_running, true)
+        {
             return;
         }
         let (client, document) = (self.client.retain(), self.content());
         client.core_mut().acquire(&self.name, Goal::Upload);
         self.client.spawn(async move {
-            while let Some(refusal) = document.refusals.pending.take() {
+            let take_pending = || document.state_mut().refusals.pending.take();
+            while let Some(refusal) = take_pending() {
                 if document.set_aside(&refusal, Extent::Commit).await.is_err() {
                     document.keep_refusal(&refusal);
                 }
             }
-            document.refusals.is_running.set(false);
+            document.state_mut().refusals.is_running = false;
             client.update(|core| core.release(&document.name));
             client.release();
         });
@@ -303,14 +302,14 @@ impl<S: Shell> Document<S> {
         extent: Extent,
     ) -> Result<(), S::Error> {
         let result = self.rebuild(refusal, extent).await;
-        self.refusals.download.take();
+        self.state_mut().refusals.download = None;
         let code = result.is_err().then_some(refusal.error.code);
         (self.client).update(|core| core.call(Call::ResumeUpload(self.name.clone(), code)));
         result
     }
 
     async fn rebuild(&self, refusal: &Refusal, mut extent: Extent) -> Result<(), S::Error> {
-        let (client, resets) = (&self.client, self.refusals.resets.get());
+        let (client, resets) = (&self.client, self.state().refusals.resets);
         let is_automatic = extent == Extent::Commit && leaves_document(refusal.error, false);
         // A stored copy that cannot be read now would bring the commit back later.
         if self.awaits_storage() {
@@ -330,7 +329,7 @@ impl<S: Shell> Document<S> {
         let Some(mut refused) = commits.first() else {
             return Ok(());
         };
-        let correction = self.refusals.correction.take();
+        let correction = self.state_mut().refusals.correction.take();
         let failed = correction.filter(|it| is_automatic && !version.contains(it.refused));
         let refusal = failed.as_ref().map_or(refusal, |it| &it.refusal);
         if let Some(failed) = &failed {
@@ -351,7 +350,7 @@ impl<S: Shell> Document<S> {
                 None if refusal.to.as_ref().is_some_and(|it| version.includes(it)) => return Ok(()),
                 None if self.sends_singly() || self.is_encrypted() => extent = Extent::Unsent,
                 None => {
-                    self.refusals.sends_singly.set(true);
+                    self.state_mut().refusals.sends_singly = true;
                     return Ok(());
                 }
             }
@@ -369,8 +368,8 @@ impl<S: Shell> Document<S> {
                 if let Some(it) = Correction::new(state, parts, dots[0], refusal.clone()) {
                     // The upload can continue at once only from a fresh answer.
                     self.withdraw(Vec::new(), resets).await?;
-                    self.refusals.correction.replace(Some(it));
-                    self.refusals.sends_singly.set(true);
+                    self.state_mut().refusals.correction = Some(it);
+                    self.state_mut().refusals.sends_singly = true;
                     return Ok(());
                 }
             }
@@ -423,9 +422,9 @@ impl<S: Shell> Document<S> {
                 return Ok(result);
             }
             let received = self
+                .state()
                 .refusals
                 .download
-                .borrow()
                 .as_ref()
                 .map(|it| it.version().digest());
             let progress = Some((received, client.node().receiving(&self.name)));
@@ -442,11 +441,12 @@ impl<S: Shell> Document<S> {
 
     /// Stops the upload, withdraws some dots, and returns the relays' version.
     async fn withdraw(&self, dots: Vec<Dot>, resets: u32) -> Result<VersionVector, S::Error> {
-        self.refusals.answer.take();
+        self.state_mut().refusals.answer = None;
         if self.is_current(resets) {
             (self.client).update(|core| core.call(Call::Withdraw(self.name.clone(), dots)));
         }
-        self.wait_for(resets, || self.refusals.answer.take()).await
+        self.wait_for(resets, || self.state_mut().refusals.answer.take())
+            .await
     }
 
     /// Merges the relay's state into an empty document, until that includes `version`.
@@ -456,12 +456,16 @@ impl<S: Shell> Document<S> {
         version: &VersionVector,
         resets: u32,
     ) -> Result<Doc, S::Error> {
-        let download = &self.refusals.download;
-        download.replace(Some(empty));
+        self.state_mut().refusals.download = Some(empty);
         if !version.is_empty() {
             (self.client).update(|core| core.call(Call::DownloadAgain(self.name.clone())));
         }
-        let whole = || (download.borrow_mut()).take_if(|it| it.version().includes(version));
+        let whole = || {
+            self.state_mut()
+                .refusals
+                .download
+                .take_if(|it| it.version().includes(version))
+        };
         self.wait_for(resets, whole).await
     }
 
@@ -502,10 +506,8 @@ impl<S: Shell> Document<S> {
                 (commits.len(), Action::between(since, old.version())),
             )
         };
-        let is_repair = self.refusals.last_repair.get() == Some(refused);
-        self.refusals
-            .has_refused_repair
-            .update(|it| it || is_repair);
+        let is_repair = self.state().refusals.last_repair == Some(refused);
+        self.state_mut().refusals.has_refused_repair |= is_repair;
         let (id, code) = (client.random() | 1, refusal.error.code);
         let entry = (!(is_repair && skipped == 1)).then(|| Entry {
             id,
@@ -522,13 +524,13 @@ impl<S: Shell> Document<S> {
         };
         NewCopy {
             name: self.name.clone(),
-            owner: self.owner.borrow().clone(),
+            owner: self.owner(),
             base: base.clone(),
             commits: replayed,
             metadata: (acks, client.random()),
             outbox: (
                 client.random().to_string().into(),
-                client.setup.borrow().destination(),
+                client.setup().destination(),
             ),
             plan: Plan {
                 refused,

@@ -24,7 +24,7 @@ impl<S: Shell> Driver<S> {
     pub async fn verify(&self, login: Login, patience: Duration) -> Verdict<S::Error> {
         let deadline = self.shell().now() + patience;
         self.inherit_switch();
-        self.unverified.replace(Some(login));
+        self.core_mut().connection.unverified = Some(login);
         self.dial_relays();
         loop {
             if self.unverified_token().is_none() {
@@ -33,7 +33,8 @@ impl<S: Shell> Driver<S> {
             if let Some(refusal) = self.refusal() {
                 return Verdict::Refused(refusal);
             }
-            let is_offline = self.connectivity().0 == State::Offline && self.probes.is_empty();
+            let is_offline =
+                self.connectivity().0 == State::Offline && self.core().probes.is_empty();
             if is_offline || self.shell().now() >= deadline {
                 return Verdict::Unreachable;
             }
@@ -42,23 +43,24 @@ impl<S: Shell> Driver<S> {
     }
 
     pub(super) fn unverified_token(&self) -> Option<String> {
-        (self.unverified.borrow().as_ref()).map(|it| it.token.clone())
+        (self.core().connection.unverified.as_ref()).map(|it| it.token.clone())
     }
 
     /// Keeps a guest's client from a user's copies until a relay accepts the token. Returns whether the login must wait.
     ///
     /// Any other new token shows its caller nothing: the same user's selects the same copies, and another user's closes them.
     pub(super) fn holds_login(&self, login: &Login) -> bool {
-        let setup = self.setup.borrow();
+        let setup = self.setup();
         let must_wait = setup.verifies_logins
             && !setup.relays.is_empty()
             && setup.namespace.is_none()
             && setup.user().is_none()
             && login.user.is_some();
         drop(setup);
-        let before = self.unverified.replace(must_wait.then(|| login.clone()));
-        if before.map(|it| it.token) != self.unverified_token() {
-            if self.has_relay_link() || !self.probes.is_empty() {
+        let before = self.unverified_token();
+        self.core_mut().connection.unverified = must_wait.then(|| login.clone());
+        if before != self.unverified_token() {
+            if self.has_relay_link() || !self.core().probes.is_empty() {
                 self.reconnect();
             } else {
                 self.clear_refusals();
@@ -69,8 +71,12 @@ impl<S: Shell> Driver<S> {
     }
 
     pub(super) fn on_token_accepted(&self, token: &str) {
-        let accepted = self.unverified.borrow_mut().take_if(|it| it.token == token);
-        if self.setup.borrow().isolated {
+        let accepted = self
+            .core_mut()
+            .connection
+            .unverified
+            .take_if(|it| it.token == token);
+        if self.setup().isolated {
             self.disconnect_relays();
         } else if let Some(login) = accepted {
             self.use_login(login, true);

@@ -17,7 +17,7 @@ mod status;
 mod updates;
 mod waiting;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Ref, RefCell, RefMut};
 use std::future::Future;
 use std::rc::Rc;
 
@@ -52,62 +52,71 @@ pub struct Workspace<S: Shell> {
     pub prefix: String,
     /// The app's end.
     pub index: S::Index,
-    /// The user whose stored copies the workspace lists, in addition to the guest copies.
-    pub user: RefCell<Owner>,
-    persistent: Cell<bool>,
-    has_ended: Cell<bool>,
-    is_wiped: Cell<bool>,
-    has_read_listing: Cell<bool>,
-    /// Whether the workspace started before it could read the storage, so that it learns of the local copies late.
-    has_late_copies: Cell<bool>,
-    /// The listing while it is being read from storage. [`Self::start`] passes it to the protocol.
-    staged: RefCell<Option<BTreeMap<DocumentName, WorkspaceEntry>>>,
-    /// The rest of that listing.
-    staged_rest: RefCell<Listing>,
-    /// Set it before [`Self::load`].
-    pub partial: Cell<Partial>,
-    rows: Rows,
-    /// A hash of the grants that the listing's [rights] belong to.
-    grants: Cell<Option<u64>>,
-    /// Which documents this client downloads, if it leads.
-    leads: Cell<Option<Keep>>,
-    /// The number of the app's calls that have not ended.
-    pub(super) calls: Cell<usize>,
-    election: Election,
-    following: RefCell<Following>,
-    indexing: Indexing<S::Error>,
-    listing: StoredListing,
+    state: RefCell<Subscription<S::Error>>,
     /// Resumes the loop.
     work: Activity,
     /// Resumes the tasks that watch the status.
     progress: Activity,
 }
 
+/// The state of a [`Workspace`].
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
+pub(super) struct Subscription<E> {
+    user: Owner,
+    persistent: bool,
+    has_ended: bool,
+    is_wiped: bool,
+    has_read_listing: bool,
+    /// Whether the workspace started before it could read the storage, so that it learns of the local copies late.
+    has_late_copies: bool,
+    /// The listing while it is being read from storage. [`Workspace::start`] passes it to the protocol.
+    staged: Option<BTreeMap<DocumentName, WorkspaceEntry>>,
+    /// The rest of that listing.
+    staged_rest: Listing,
+    partial: Partial,
+    rows: Rows,
+    /// A hash of the grants that the listing's [rights] belong to.
+    grants: Option<u64>,
+    /// Which documents this client downloads, if it leads.
+    leads: Option<Keep>,
+    /// The number of the app's calls that have not ended.
+    pub(super) calls: usize,
+    election: Election,
+    following: Following,
+    indexing: Indexing,
+    /// The number of failures of the loop, and the last one.
+    failures: (u32, Option<E>),
+    listing: StoredListing,
+}
+
 impl<S: Shell> Workspace<S> {
     /// Registers a workspace. It takes over one [hold](Driver::retain) on the client.
     pub fn new(client: Rc<S>, prefix: String, index: S::Index) -> Rc<Self> {
-        let user = RefCell::new(client.setup.borrow().owner());
+        let state = Subscription {
+            user: client.setup().owner(),
+            persistent: false,
+            has_ended: false,
+            is_wiped: false,
+            has_read_listing: false,
+            has_late_copies: false,
+            staged: Some(BTreeMap::new()),
+            staged_rest: Listing::default(),
+            partial: Partial::default(),
+            rows: Rows::default(),
+            grants: None,
+            leads: None,
+            calls: 0,
+            election: Election::default(),
+            following: Following::default(),
+            indexing: Indexing::default(),
+            failures: (0, None),
+            listing: StoredListing::default(),
+        };
         let workspace = Rc::new(Self {
             client,
             prefix,
             index,
-            user,
-            persistent: Cell::new(false),
-            has_ended: Cell::new(false),
-            is_wiped: Cell::new(false),
-            has_read_listing: Cell::new(false),
-            has_late_copies: Cell::new(false),
-            staged: RefCell::new(Some(BTreeMap::new())),
-            staged_rest: RefCell::default(),
-            partial: Cell::default(),
-            rows: Rows::default(),
-            grants: Cell::new(None),
-            leads: Cell::new(None),
-            calls: Cell::new(0),
-            election: Election::default(),
-            following: RefCell::default(),
-            indexing: Indexing::default(),
-            listing: StoredListing::default(),
+            state: RefCell::new(state),
             work: Activity::default(),
             progress: Activity::default(),
         });
@@ -120,13 +129,34 @@ impl<S: Shell> Workspace<S> {
         workspace
     }
 
+    fn state(&self) -> Ref<'_, Subscription<S::Error>> {
+        self.state.borrow()
+    }
+
+    pub(super) fn state_mut(&self) -> RefMut<'_, Subscription<S::Error>> {
+        self.state.borrow_mut()
+    }
+
+    /// Returns the user whose stored copies the workspace lists, in addition to the guest copies.
+    pub fn user(&self) -> Owner {
+        self.state().user.clone()
+    }
+
+    /// Replaces that user, and returns the previous one.
+    pub fn replace_user(&self, user: Owner) -> Owner {
+        std::mem::replace(&mut self.state_mut().user, user)
+    }
+
+    /// Returns whether the listing has passed to the protocol.
+    fn has_started(&self) -> bool {
+        self.state().staged.is_none()
+    }
+
     /// Tells the core which encrypted workspaces have yet to start, so that the outbox does not overtake their trial of the keys.
-    fn report_loading(&self, core: &mut Core) {
+    fn report_loading(&self, core: &mut Core<S::Error>) {
         if is_reserved(&self.prefix) {
             let mut all = self.client.workspaces();
-            all.retain(|it| {
-                is_reserved(&it.prefix) && it.staged.borrow().is_some() && !it.has_ended()
-            });
+            all.retain(|it| is_reserved(&it.prefix) && !it.has_started() && !it.has_ended());
             core.expect_workspaces(all.iter().map(|it| it.prefix.as_str().into()).collect());
         }
     }
@@ -141,7 +171,7 @@ impl<S: Shell> Workspace<S> {
     /// Returns whether the relay lists a document, and nothing in the listing shows that a copy with this version has its download.
     /// It also answers while the stored listing is being loaded.
     pub fn may_lack_download(&self, name: &DocumentName, version: &VersionVector) -> bool {
-        let (node, staged) = (self.client.node(), self.staged.borrow());
+        let (node, staged) = (self.client.node(), &self.state().staged);
         let entry =
             (node.workspace_entry(&self.prefix, name)).or_else(|| staged.as_ref()?.get(name));
         let listed = entry
@@ -151,27 +181,27 @@ impl<S: Shell> Workspace<S> {
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        self.has_ended.get()
+        self.state().has_ended
     }
 
     pub(super) fn is_wiped(&self) -> bool {
-        self.is_wiped.get()
+        self.state().is_wiped
     }
 
     /// Returns whether the workspace has been connected to storage.
     pub fn is_persistent(&self) -> bool {
-        self.persistent.get()
+        self.state().persistent
     }
 
     /// Returns whether the workspace may read and write the storage.
     pub fn is_stored(&self) -> bool {
-        self.persistent.get() && !self.has_ended.get() && self.client.is_connected()
+        self.is_persistent() && !self.state().has_ended && self.client.is_connected()
     }
 
     /// Returns whether this device may have stored documents that the workspace cannot read yet.
     pub fn is_unreadable(&self) -> bool {
         let client = &self.client;
-        !self.persistent.get()
+        !self.is_persistent()
             && (client.is_connected() || client.open_failure().is_some_and(|it| !S::is_denial(&it)))
     }
 
@@ -189,49 +219,46 @@ impl<S: Shell> Workspace<S> {
         }
         // Earlier removals must not close the workspace.
         client.apply_removals().await?;
-        self.persistent.set(true);
-        let user = client.setup.borrow().owner();
-        self.user.replace(user.clone());
+        self.state_mut().persistent = true;
+        let user = client.setup().owner();
+        self.replace_user(user.clone());
         let stored = client.read_listing(&self.prefix, user).await?;
         // A listing is stored for the addresses that it came from.
         if stored.is_none() && client.options.has_outbox() {
             client.check_copies(&self.prefix).await?;
             self.end_doubts();
         }
-        if !self.has_read_listing.replace(true) && self.staged.borrow().is_none() {
+        if !std::mem::replace(&mut self.state_mut().has_read_listing, true) && self.has_started() {
             // The workspace has started while the storage was failing. A relay does not list what it has purged.
             self.configure(stored.unwrap_or_default().listing.entries);
-            self.has_late_copies.set(true);
+            self.state_mut().has_late_copies = true;
             return Ok(false);
         }
-        let (
-            Some(FoundListing {
-                mut listing,
-                is_filled,
-            }),
-            Some(staged),
-        ) = (stored, &mut *self.staged.borrow_mut())
+        let Some(FoundListing {
+            mut listing,
+            is_filled,
+        }) = stored.filter(|_| !self.has_started())
         else {
             return Ok(false);
         };
-        staged.clear();
-        let entries = std::mem::take(&mut listing.entries);
-        self.listing.on_read(listing.selection.is_some());
-        let has_fields = listing.selection.is_some() || !self.has_rows();
-        self.rows.is_filled.set(is_filled && has_fields);
-        self.take_grants(&mut listing.cursor);
-        self.staged_rest.replace(listing);
-        for mut entry in entries {
+        let state = &mut *self.state_mut();
+        let staged = state.staged.insert(BTreeMap::new());
+        for mut entry in std::mem::take(&mut listing.entries) {
             // The copy may have been removed since.
             entry.set_stored(&VersionVector::new());
             staged.insert(entry.name().clone(), entry);
         }
+        state.listing.on_read(listing.selection.is_some());
+        state.rows.is_filled =
+            is_filled && (listing.selection.is_some() || !state.partial.has_rows);
+        state.grants = Some(rights::take_grants(&mut listing.cursor));
+        state.staged_rest = listing;
         Ok(true)
     }
 
     /// Records the version of a local copy, which is empty if there is none.
     pub fn set_stored(&self, name: &DocumentName, version: &VersionVector) {
-        if let Some(staged) = &mut *self.staged.borrow_mut() {
+        if let Some(staged) = &mut self.state_mut().staged {
             let entry = staged.entry(name.clone());
             return (entry.or_insert_with(|| WorkspaceEntry::new(name.clone())))
                 .set_stored(version);
@@ -244,9 +271,9 @@ impl<S: Shell> Workspace<S> {
             // Without a copy the listing would forget the purge, and show the document again once its write succeeds.
             return;
         }
-        let is_late = self.has_late_copies.get() && !version.is_empty() && self.is_unknown(name);
-        let was_unread = self.client.storage.unread.borrow_mut().remove(name);
-        if !(version.is_empty() || was_unread || self.has_late_copies.get()) {
+        let is_late = self.state().has_late_copies && !version.is_empty() && self.is_unknown(name);
+        let was_unread = self.client.core_mut().storage.unread.remove(name);
+        if !(version.is_empty() || was_unread || self.state().has_late_copies) {
             self.spare_if_unlisted(name);
         }
         self.client.update(|core| {
@@ -272,15 +299,15 @@ impl<S: Shell> Workspace<S> {
     fn has_unstored_purged_copy(&self, name: &DocumentName) -> bool {
         let client = &self.client;
         client.core().is_listed_as_purged(name) && {
-            let kept = client.process.unsent_for(&client.setup.borrow());
+            let kept = client.process.unsent_for(&client.setup());
             client.write_failure().is_some() || kept.iter().any(|(other, _)| other == name)
         }
     }
 
     /// Subscribes to the relay's listing. Call it once, after [`Self::set_stored`] for each local copy.
     pub fn start(&self) {
-        let staged = self.staged.take().filter(|_| !self.has_ended());
-        let staged = staged.unwrap_or_default();
+        let staged = self.state_mut().staged.take();
+        let staged = staged.filter(|_| !self.has_ended()).unwrap_or_default();
         self.configure(staged.into_values().collect());
         self.note_stored_listing();
         self.mark_all_rows();
@@ -294,8 +321,8 @@ impl<S: Shell> Workspace<S> {
 
     /// Starts or stops downloading documents in this client.
     pub fn set_leading(&self, keep: Option<Keep>) {
-        self.leads.set(keep);
-        if self.staged.borrow().is_none() {
+        self.state_mut().leads = keep;
+        if self.has_started() {
             self.configure(Vec::new());
         }
     }
@@ -325,17 +352,15 @@ impl<S: Shell> Workspace<S> {
 
     fn sharing_listing(&self) -> Vec<Rc<Self>> {
         let mut all = self.client.workspaces();
-        all.retain(|it| {
-            it.prefix == self.prefix && it.staged.borrow().is_none() && !it.has_ended()
-        });
+        all.retain(|it| it.prefix == self.prefix && it.has_started() && !it.has_ended());
         all
     }
 
     /// Opens, updates or closes the protocol's subscription to this prefix, to suit all workspaces that share it.
     fn configure(&self, entries: Vec<WorkspaceEntry>) {
         let sharing = self.sharing_listing();
-        let keeps_all = sharing.iter().any(|it| it.leads.get() == Some(Keep::All));
-        let is_leading = sharing.iter().any(|it| it.leads.get().is_some());
+        let keeps_all = sharing.iter().any(|it| it.state().leads == Some(Keep::All));
+        let is_leading = sharing.iter().any(|it| it.state().leads.is_some());
         let interest = Interest {
             keep: if keeps_all { Keep::All } else { Keep::Opened },
             has_rows: sharing.iter().any(|it| it.has_rows()),
@@ -349,10 +374,8 @@ impl<S: Shell> Workspace<S> {
             if sharing.is_empty() {
                 core.close_workspace(&self.prefix);
             } else {
-                let listing = Listing {
-                    entries,
-                    ..self.staged_rest.take()
-                };
+                let rest = std::mem::take(&mut self.state_mut().staged_rest);
+                let listing = Listing { entries, ..rest };
                 core.open_workspace(&self.prefix, interest, is_leading, listing);
                 core.set_takes_updates(&self.prefix, takes_updates);
             }
@@ -361,8 +384,8 @@ impl<S: Shell> Workspace<S> {
     }
 
     fn evict(&self, reason: Error<S::Error>) {
-        self.has_ended.set(true);
-        self.is_wiped.set(matches!(reason, Error::Wiped));
+        self.state_mut().has_ended = true;
+        self.state_mut().is_wiped = matches!(reason, Error::Wiped);
         // The next user's workspace may start before this one has closed.
         self.configure(Vec::new());
         self.index.tell(WorkspaceEvent::Ended(reason.into()));
@@ -382,13 +405,13 @@ impl<S: Shell> Workspace<S> {
 
     /// Finds out whether a function of the app has itself called for the [`Self::finish`] that begins now, and so must not wait for it.
     pub fn blocks_function(self: Rc<Self>) -> impl Future<Output = bool> {
-        let turn = self.client.next_turn(true);
+        let turn = self.client.take_turn(&[], true);
         async move {
             let client = &self.client;
-            while self.calls.get() > 0 && client.passed_by(turn).is_none() {
+            while self.state().calls > 0 && client.core().calls.passed_by(turn).is_none() {
                 client.next_event().await;
             }
-            self.calls.get() > 0
+            self.state().calls > 0
         }
     }
 
@@ -396,10 +419,10 @@ impl<S: Shell> Workspace<S> {
     /// the changes of a closed document can be neither stored nor [uploaded](Driver::upload_volatile).
     pub async fn finish(&self) -> Result<(), S::Error> {
         self.resign();
-        while self.calls.get() > 0 {
+        while self.state().calls > 0 {
             self.client.next_event().await;
         }
-        if !self.has_ended() && self.staged.borrow().is_none() {
+        if !self.has_ended() && self.has_started() {
             self.store_caches(true).await;
         }
         let (client, is_evicted) = (self.client.retain(), self.has_ended());
@@ -425,7 +448,7 @@ impl<S: Shell> Workspace<S> {
         let open = &self.client.workspaces;
         open.borrow_mut()
             .retain(|it| !std::ptr::eq(&raw const **it, self));
-        self.has_ended.set(true);
+        self.state_mut().has_ended = true;
         self.resign();
         self.release_kept();
         self.configure(Vec::new());
@@ -447,8 +470,8 @@ impl<S: Shell> Driver<S> {
         let all = self.workspaces.borrow();
         let covering = all.iter().filter(|it| it.covers(name));
         let rank = |it: &&Rc<Workspace<S>>| {
-            let has_started = it.staged.borrow().is_none();
-            (!it.has_ended(), it.leads.get().is_some(), has_started)
+            let has_started = it.has_started();
+            (!it.has_ended(), it.state().leads.is_some(), has_started)
         };
         covering.max_by_key(rank).cloned()
     }
@@ -535,7 +558,7 @@ impl<S: Shell> Driver<S> {
         for workspace in self.workspaces() {
             match kind {
                 RemovalKind::Evict => {}
-                RemovalKind::Wipe if workspace.persistent.get() != persistent => {}
+                RemovalKind::Wipe if workspace.is_persistent() != persistent => {}
                 RemovalKind::Wipe => workspace.evict(Error::Wiped),
                 RemovalKind::Destroy | RemovalKind::DiscardUnsent | RemovalKind::SetAside => {
                     workspace.rescan();
@@ -547,7 +570,7 @@ impl<S: Shell> Driver<S> {
     /// A guest's workspace passes to the user who signs in. Another user's workspace is closed.
     pub(super) fn change_workspaces_user(&self, owner: &Owner) {
         for workspace in self.workspaces() {
-            let previous = workspace.user.replace(owner.clone());
+            let previous = workspace.replace_user(owner.clone());
             if previous.is_some() && previous != *owner {
                 self.shell().forget_memory(true);
                 workspace.evict(Error::AccountChanged);

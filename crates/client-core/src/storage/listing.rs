@@ -64,8 +64,8 @@ pub fn changes<S: Shell>(workspace: &Workspace<S>) -> impl Iterator<Item = Chang
     let (client, prefix) = (&workspace.client, &workspace.prefix);
     let (is_downloading, is_filled) = (workspace.downloads_all(), workspace.is_filled());
     let (selection, due) = (workspace.selection(), workspace.take_changed_parts());
-    let (node, user) = (client.node(), workspace.user.borrow());
-    let key = key(user.as_deref(), prefix, &client.setup.borrow().relays);
+    let (node, user) = (client.node(), workspace.user());
+    let key = key(user.as_deref(), prefix, &client.setup().relays);
     let (mut entries, mut parts) = (Vec::new(), vec![Vec::new(); u128::BITS as usize]);
     for entry in node.workspace_entries(prefix) {
         match selection.as_ref().map(|_| part_of(entry.name())) {

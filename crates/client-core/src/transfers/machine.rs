@@ -86,7 +86,7 @@ impl<E: TransferError> Transfers<E> {
         &mut self,
         now: Time,
         records: &mut dyn Records<E>,
-        core: &Core,
+        core: &Core<impl Sized>,
         syncs: &dyn Fn(&DocumentName) -> bool,
     ) {
         let is_online = self.io.with(|it| {
@@ -188,7 +188,7 @@ impl<E: TransferError> Transfers<E> {
     }
 
     /// Makes every stored file unsent, so that those which the relay lacks are uploaded again.
-    pub fn relay_lost_data(&mut self, records: &mut dyn Records<E>, core: &Core) {
+    pub fn relay_lost_data(&mut self, records: &mut dyn Records<E>, core: &Core<impl Sized>) {
         self.has_lost_data = records.requeue_all(&|name| is_purged(core, name)).is_err();
         self.is_stale = true;
     }
@@ -505,7 +505,7 @@ impl<E: TransferError> Transfers<E> {
     fn read_outbox(
         &mut self,
         records: &mut dyn Records<E>,
-        core: &Core,
+        core: &Core<impl Sized>,
         syncs: &dyn Fn(&DocumentName) -> bool,
     ) {
         self.carry_again(records);
@@ -614,7 +614,7 @@ impl<E: TransferError> Transfers<E> {
         ticket
     }
 
-    fn start_upload(&mut self, records: &dyn Records<E>, core: &Core, file: FileId) {
+    fn start_upload(&mut self, records: &dyn Records<E>, core: &Core<impl Sized>, file: FileId) {
         // A relay that has lost its record of the purge would accept the file.
         let wanted = if is_purged(core, &file.document) {
             Err(refusal(code::PURGED, "the document was purged"))
@@ -697,7 +697,7 @@ impl<E: TransferError> Transfers<E> {
 }
 
 /// Returns whether a workspace's listing or the document's refusal shows that it was purged.
-fn is_purged(core: &Core, name: &DocumentName) -> bool {
+fn is_purged(core: &Core<impl Sized>, name: &DocumentName) -> bool {
     let fault = core.status(name).and_then(|it| it.fault);
     core.is_listed_as_purged(name)
         || matches!(fault, Some(Fault::Protocol(error)) if error.code == ErrorCode::Purged)

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use driftwood_client_core::{Command, Core, MergeRefusal, Settings};
+use driftwood_client_core::{Command, Core, MergeRefusal, Settings, Timer};
 use driftwood_crdt::VersionVector;
 use driftwood_net::connection::{Event, TokenSource};
 use driftwood_net::tls::Trust;
@@ -13,9 +13,6 @@ use tokio::time::Instant;
 
 use super::connections::{Connections, Incoming, at};
 use super::{DialError, Host, Notice, Refusal};
-
-/// The delay before a failed append or flush is retried.
-const STORE_RETRY: Duration = Duration::from_secs(2);
 
 /// A protocol state machine with its relay connections. It makes progress only while its owner calls [`step`](Self::step).
 pub struct Client<H> {
@@ -27,7 +24,6 @@ pub struct Client<H> {
     unflushed: BTreeMap<DocumentName, VersionVector>,
     /// Deltas that wait for a failed append to be retried, in order.
     unstored: VecDeque<Unstored>,
-    retry_at: Option<Instant>,
 }
 
 struct Unstored {
@@ -47,7 +43,6 @@ impl<H: Host> Client<H> {
             incoming,
             unflushed: BTreeMap::new(),
             unstored: VecDeque::new(),
-            retry_at: None,
         }
     }
 
@@ -124,7 +119,7 @@ impl<H: Host> Client<H> {
     }
 
     async fn proceed(&mut self) {
-        if !self.unflushed.is_empty() && self.retry_at.is_none() {
+        if !self.unflushed.is_empty() && !self.core.awaits_write_retry() {
             self.flush();
             return;
         }
@@ -132,7 +127,7 @@ impl<H: Host> Client<H> {
             .core
             .next_deadline()
             .map(|at| Instant::now() + (at - driftwood_net::clock::now()));
-        let retry_at = self.retry_at;
+
         tokio::select! {
             Some(event) = self.incoming.events.recv() => {
                 self.happened(event);
@@ -145,9 +140,12 @@ impl<H: Host> Client<H> {
             () = at(deadline) => {
                 // Handle queued replies first, so that their peers do not time out.
                 self.catch_up();
+                if self.core.take_due(Timer::WriteRetry, driftwood_net::clock::now()) {
+                self.retry();
+                }
                 self.react(Input::Tick);
             }
-            () = at(retry_at) => self.retry(),
+
         }
     }
 
@@ -204,12 +202,15 @@ impl<H: Host> Client<H> {
         }
         match self.host.flush() {
             Ok(()) => {
+                if self.unstored.is_empty() {
+                    self.core.write_succeeded();
+                }
                 for (document, version) in std::mem::take(&mut self.unflushed) {
                     self.core.stored(&document, &version);
                 }
             }
             Err(code) => {
-                self.retry_later();
+                self.on_write_failure();
                 for document in self.unflushed.keys().cloned() {
                     self.core.handle(Input::StoreFailed { document, code });
                 }
@@ -217,13 +218,13 @@ impl<H: Host> Client<H> {
         }
     }
 
-    fn retry_later(&mut self) {
-        self.retry_at = Some(Instant::now() + STORE_RETRY);
+    fn on_write_failure(&mut self) {
+        self.core.write_failed();
+        self.core.plan_write_retry(driftwood_net::clock::now());
     }
 
     /// Retries the failed appends in order, up to the first new failure.
     fn retry(&mut self) {
-        self.retry_at = None;
         while let Some(Unstored {
             document,
             delta,
@@ -231,7 +232,7 @@ impl<H: Host> Client<H> {
         }) = self.unstored.front()
         {
             if self.host.append(document, delta, to).is_err() {
-                self.retry_later();
+                self.on_write_failure();
                 return;
             }
             self.unflushed
@@ -247,7 +248,7 @@ impl<H: Host> Client<H> {
             let Err(code) = self.host.append(&document, &delta, &to) else {
                 return self.unflushed.entry(document).or_default().merge(&to);
             };
-            self.retry_later();
+            self.on_write_failure();
             self.core.handle(Input::StoreFailed {
                 document: document.clone(),
                 code,

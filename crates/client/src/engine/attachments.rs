@@ -118,7 +118,7 @@ impl Attachments {
         transfers::Transfers::withhold_erased(&mut self.transfers.store, name, doc)
     }
 
-    pub(super) fn relay_lost_data(&mut self, core: &Core) {
+    pub(super) fn relay_lost_data(&mut self, core: &Core<Error>) {
         self.machine
             .relay_lost_data(&mut self.transfers.store, core);
     }
@@ -235,7 +235,7 @@ impl Attachments {
     /// Executes the machine's commands. `syncs` selects the closed documents whose files are uploaded.
     pub(super) fn advance(
         &mut self,
-        core: &Core,
+        core: &Core<Error>,
         uplink: &Uplink,
         syncs: impl Fn(&DocumentName) -> bool,
     ) {

@@ -47,7 +47,7 @@ impl Drop for Shell {
 /// Opens the unsent copies that do not belong to the client's relay, as the manual tells an app to. They may have been meant
 /// to stay on the device.
 async fn open_foreign_copies(client: Rc<Client>) {
-    let (user, connection) = (client.user(), client.setup.borrow().destination());
+    let (user, connection) = (client.user(), client.setup().destination());
     let opens_all = !client.host().setup.has_workspace && !connection.is_local();
     let find = || {
         let host = client.host();
@@ -236,7 +236,7 @@ impl Shell {
         let (client, prefix) = (&self.client, self.client.host().notebook().prefix);
         let workspace = Workspace::new(client.retain(), prefix.to_owned(), Index::new(client));
         if client.host().is_partial {
-            workspace.partial.set(Partial {
+            workspace.set_partial(Partial {
                 has_rows: true,
                 cache_bytes: Some(0),
             });
@@ -246,7 +246,7 @@ impl Shell {
             workspace.load(false).await;
             workspace.start();
             match workspace.client.profile {
-                Profile::Browser if workspace.partial.get().has_rows => {
+                Profile::Browser if workspace.has_rows() => {
                     workspace.run_loop(Keep::Opened);
                 }
                 Profile::Browser => workspace.run_loop(Keep::All),
@@ -267,7 +267,7 @@ impl Shell {
             .cloned()
     }
 
-    pub(crate) fn core(&self) -> Ref<'_, Core> {
+    pub(crate) fn core(&self) -> Ref<'_, Core<Failure>> {
         self.client.core()
     }
 
@@ -459,12 +459,12 @@ impl Shell {
 
     /// Returns whether a document that the app has open works with its stored copy.
     pub(crate) fn is_persistent(&self, name: &DocumentName) -> bool {
-        self.handles.get(name).is_some_and(|it| it.persistent.get())
+        self.handles.get(name).is_some_and(|it| it.is_persistent())
     }
 
     /// Returns whether the client has failed to open its storage or to read an open document, and has not succeeded since.
     pub(crate) fn lacks_storage(&self) -> bool {
-        self.client.open_failure().is_some() || self.handles.values().any(|it| !it.persistent.get())
+        self.client.open_failure().is_some() || self.handles.values().any(|it| !it.is_persistent())
     }
 
     /// Returns whether the workspace has started without its stored listing, and has not read that since.
@@ -582,7 +582,7 @@ impl Shell {
         }
         let (code, told) = *client.errors.0.borrow().get(name)?;
         // The core does not report a refusal of changes that were made under other grants, because it is expected.
-        let connection = client.setup.borrow().destination();
+        let connection = client.setup().destination();
         let copy = host.disk.copy(host.user, name);
         let mut entries = copy.iter().flat_map(|it| &it.outbox);
         (told == Some(code) || entries.any(|it| it.has_other_grants(&connection))).then_some(code)

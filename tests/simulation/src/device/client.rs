@@ -319,7 +319,7 @@ impl Client {
         let is_behind = self.replaced.take().is_some_and(|(name, version)| {
             name == document.name && !document.doc.borrow().version().includes(&version)
         });
-        if is_behind && document.persistent.get() {
+        if is_behind && document.is_persistent() {
             let effect = Effect::OpenedBehind(document.name.clone());
             self.host().effects.push(effect);
         }

@@ -238,7 +238,7 @@ impl Host {
     }
 
     /// Passes `Notice::UploadAbandoned` on to the checks.
-    pub(super) fn abandoned(&mut self, core: &Core, name: &DocumentName) {
+    pub(super) fn abandoned(&mut self, core: &Core<impl Sized>, name: &DocumentName) {
         if let Some(progress) = core.progress(name).filter(|it| it.abandoned.is_some()) {
             let version = progress.queued.clone();
             self.effects

@@ -31,7 +31,7 @@ impl io::Storage for Client {
     }
 
     fn may_connect(&self) -> bool {
-        !self.setup.borrow().memory
+        !self.setup().memory
     }
 
     /// [`Client::settle`] reports the writes.

@@ -26,7 +26,7 @@ thread_local! {
 }
 
 fn key(client: &Client, name: &str) -> JsValue {
-    host::fingerprint(&[&client.setup.borrow().database, name]).into()
+    host::fingerprint(&[&client.setup().database, name]).into()
 }
 
 /// The failure for a local copy whose format is not the one that the client uses.
@@ -88,7 +88,7 @@ pub(super) fn on_declared(client: &Client, name: &str) {
 fn evict(document: &Document) {
     document.commit();
     document.detach();
-    document.persistent.set(false);
+    document.stop_storing();
     document.tell(Event::Evicted(mismatch(Format::Encrypted)));
 }
 

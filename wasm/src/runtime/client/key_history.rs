@@ -18,7 +18,7 @@ pub(crate) fn on_read(client: &Client, stored: &[KeyUse]) {
     let mut all = stored.to_vec();
     UNSTORED.with_borrow(|unstored| {
         for (database, entry) in unstored {
-            if *database == client.setup.borrow().database {
+            if *database == client.setup().database {
                 all.push(*entry);
             }
         }
@@ -37,7 +37,7 @@ pub(crate) fn publish(client: &Client, known: &[KeyUse]) {
             store.queue_key_use(entry);
             store.commit();
         } else {
-            let item = (client.setup.borrow().database.clone(), *entry);
+            let item = (client.setup().database.clone(), *entry);
             UNSTORED.with_borrow_mut(|all| {
                 if !all.contains(&item) {
                     all.push(item);

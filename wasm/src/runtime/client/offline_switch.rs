@@ -56,7 +56,7 @@ fn disown(prefix: &str) {
 
 /// Switches the connections of a client's account off or on, in all other tabs and among this tab's `clients`.
 pub(super) fn set(client: &Client, clients: &[Rc<Client>], is_off: bool, remember: bool) {
-    let setup = client.setup.borrow().clone();
+    let setup = client.setup();
     let key = key_of(&setup);
     let is_remembered = key.as_deref().is_some_and(|key| {
         // The notice precedes this tab's next edit, which a `storage` event may not.
@@ -75,7 +75,7 @@ pub(super) fn set(client: &Client, clients: &[Rc<Client>], is_off: bool, remembe
         );
     }
     for client in clients {
-        let other = client.setup.borrow().clone();
+        let other = client.setup();
         if other.is_same_account(&setup) || key.is_some() && key_of(&other) == key {
             client.set_offline(is_off);
         }
@@ -152,7 +152,7 @@ pub(super) async fn start_with<T>(
     process: &Process,
     start: impl Future<Output = T>,
 ) -> T {
-    let setup = client.setup.borrow().clone();
+    let setup = client.setup();
     let Some(key) = key_of(&setup) else {
         return start.await;
     };
@@ -167,7 +167,7 @@ pub(super) async fn start_with<T>(
         follow(client);
     } else {
         // Another tab may have ended the switch since this tab's last client.
-        process.set_switch(&client.setup.borrow(), false);
+        process.set_switch(&client.setup(), false);
         inherit_from_locks(client, &key);
     }
     let result = start.await;
@@ -196,7 +196,7 @@ fn inherit_from_locks(client: &Client, key: &str) {
 
 /// Catches up with the entry.
 pub(super) fn follow(client: &Client) {
-    let Some(key) = key_of(&client.setup.borrow()) else {
+    let Some(key) = key_of(&client.setup()) else {
         return;
     };
     let is_owned = OWNED.with_borrow(|all| all.iter().any(|it| it.key == key));
@@ -208,13 +208,13 @@ pub(super) fn follow(client: &Client) {
 
 pub(super) fn on_storage_event(client: &Client, event: &JsValue) {
     let key = host::member(event, "key").as_string();
-    if key.is_some() && key == key_of(&client.setup.borrow()) {
+    if key.is_some() && key == key_of(&client.setup()) {
         follow(client);
     }
 }
 
 pub(super) fn on_notice(client: &Client, key: &str, is_off: bool) {
-    if key_of(&client.setup.borrow()).is_some_and(|it| it == key) {
+    if key_of(&client.setup()).is_some_and(|it| it == key) {
         if !is_off {
             disown(key);
         }

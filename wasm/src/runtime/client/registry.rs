@@ -97,7 +97,7 @@ fn select(
 ) -> Option<Rc<Client>> {
     let mut selected = None;
     for client in clients.iter().rev() {
-        let own = client.setup.borrow();
+        let own = client.setup();
         let shares_route = own.database == setup.database
             && own.namespace == setup.namespace
             && own.relays == setup.relays
@@ -179,7 +179,7 @@ async fn start(client: Rc<Client>) -> Result<JsValue, Failure> {
 /// Compacts the closed documents whose tab ended before it had rewritten their records. After a failure the marker stays for the
 /// next client.
 async fn finish_erasures(client: Rc<Client>) {
-    let (Some(store), owner) = (client.store(), client.setup.borrow().owner()) else {
+    let (Some(store), owner) = (client.store(), client.setup().owner()) else {
         return;
     };
     let names = store
@@ -203,7 +203,7 @@ pub(crate) fn remove(client: &Client, next: Option<Setup>) {
     if let Some(setup) = next {
         restarts::plan(client, setup, restart);
     }
-    let setup = client.setup.borrow();
+    let setup = client.setup();
     let unsent = process().unsent_for(&setup);
     if let Some((name, _)) = unsent
         .first()
@@ -219,7 +219,7 @@ pub(crate) fn remove(client: &Client, next: Option<Setup>) {
 /// The clients that work on a database.
 pub(crate) fn clients_of(database: &str) -> Vec<Rc<Client>> {
     let mut clients = CLIENTS.with_borrow(Clone::clone);
-    clients.retain(|client| client.setup.borrow().database == database);
+    clients.retain(|client| client.setup().database == database);
     clients
 }
 

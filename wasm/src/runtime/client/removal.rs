@@ -32,7 +32,7 @@ async fn download(document: &Document) -> Result<Vec<u8>, Failure> {
             isolated: true,
             awaits_login: false,
             restart: None,
-            ..client.setup.borrow().clone()
+            ..Setup::clone(&client.setup())
         };
         let client =
             registry::find_or_start(setup.into(), &|it| encryption::inherit(it, document)).await?;
@@ -61,7 +61,7 @@ async fn replace(document: &Document) -> Result<(), Failure> {
             "the document was closed; nothing was discarded",
         ));
     }
-    let owner = document.owner.borrow().clone();
+    let owner = document.owner();
     let removal = Removal::of(&document.name, owner.as_deref(), true);
     let (name, user) = (
         document.name.to_string(),

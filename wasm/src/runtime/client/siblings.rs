@@ -19,7 +19,7 @@ const NOTICE_DELAY_MS: f64 = 100.0;
 
 /// Joins the channel between the tabs, unless the client is isolated.
 pub(super) fn join(client: &Client) {
-    let setup = client.setup.borrow().clone();
+    let setup = client.setup();
     if setup.isolated {
         return;
     }
@@ -140,8 +140,7 @@ fn on_notice(client: &Client, notice: Notice) {
         | Notice::EncryptedReplacement(name, owner, state) => {
             let document =
                 open(&name).filter(|it| (it.format == Format::Encrypted) == is_encrypted);
-            if let Some(it) = document.filter(|it| it.owner.borrow().as_deref() == owner.as_deref())
-            {
+            if let Some(it) = document.filter(|it| it.owner().as_deref() == owner.as_deref()) {
                 it.set_replacement(Uint8Array::new(&state).to_vec());
             }
         }

@@ -16,7 +16,7 @@ use crate::storage::indexeddb;
 use crate::storage::stash::{self, ALL_REMOVALS, BYTES_MAX, Changes};
 
 fn has_stash(client: &Client) -> bool {
-    let setup = client.setup.borrow();
+    let setup = client.setup();
     !setup.memory && !has_adapter(&setup) && indexeddb::exists()
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn visible(client: &Client, user: Option<&str>) -> Vec<Changes> {
 }
 
 fn stashed_of(document: &Document) -> Vec<Changes> {
-    let mut documents = visible(&document.client, document.owner.borrow().as_deref());
+    let mut documents = visible(&document.client, document.owner().as_deref());
     documents.retain(|it| it.name == document.name && it.format == document.format);
     documents
 }
@@ -66,14 +66,11 @@ fn unstored(document: &Document) -> Changes {
         since.merge(progress.saved(Level::Relay));
         delta = doc.encode_since(&since);
     }
-    let (owner, mut destination) = (
-        document.owner.borrow().clone(),
-        client.setup.borrow().destination(),
-    );
+    let (owner, mut destination) = (document.owner(), client.setup().destination());
     if let Some(owner) = &owner {
         destination.user = owner.to_string();
     }
-    let store = client.store().filter(|_| document.persistent.get());
+    let store = client.store().filter(|_| document.is_persistent());
     let outbox = (!destination.is_local()).then(|| destination::encode(&destination));
     Changes {
         name: document.name.clone(),
@@ -127,7 +124,7 @@ fn save_alone(document: &Document) {
 /// Stashes the changes of a document that closes while storage is failing.
 pub(crate) fn on_closing(document: &Document) {
     let client = &document.client;
-    let store = client.store().filter(|_| document.persistent.get());
+    let store = client.store().filter(|_| document.is_persistent());
     let is_failing = store.is_none_or(|it| it.failure().is_some());
     if has_stash(client) && is_failing && document.is_open() && is_at_risk(document) {
         save_alone(document);

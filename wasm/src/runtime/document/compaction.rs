@@ -107,7 +107,7 @@ impl Document {
     /// Schedules a compaction if one is needed.
     pub(crate) fn schedule_compaction(&self) {
         let is_seen_to = self.compacting.get() || self.stored.borrow().has_erased;
-        if self.persistent.get() && !is_seen_to && self.needs_compaction() {
+        if self.is_persistent() && !is_seen_to && self.needs_compaction() {
             let is_late = self.stored.borrow().records.len() > RECORDS_PATIENT_MAX;
             self.compaction.set(if is_late { 0.0 } else { DELAY_MS });
         }

@@ -38,7 +38,7 @@ impl Document {
             store.queue(name, |it| it.set_row(EXPIRED, Some((*snapshot).into())));
         } else {
             let copy = StoredCopy {
-                owner: self.owner.borrow().clone(),
+                owner: self.owner(),
                 records: vec![("".into(), snapshot)],
                 ..StoredCopy::default()
             };

@@ -41,7 +41,7 @@ impl Document {
             return;
         }
         collector.due_ms.set(now_ms.saturating_add(HOUR_MS));
-        if !self.persistent.get() {
+        if !self.is_persistent() {
             if due_ms > 0 {
                 self.drop_tombstones(&mut self.doc.borrow_mut());
             }
@@ -193,7 +193,7 @@ impl Document {
     fn should_collect(&self, snapshot: &[u8], progress: &Progress) -> bool {
         let acknowledged = self.progress().acks.relay.clone();
         let peers = match (
-            self.client.setup.borrow().relays.is_empty(),
+            self.client.setup().relays.is_empty(),
             progress.has_custom_transport,
         ) {
             // The relay must have every tombstone that another tab may reference.

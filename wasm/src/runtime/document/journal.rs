@@ -32,7 +32,7 @@ impl Document {
     pub(crate) async fn open_journal(&self) -> Result<(), Failure> {
         let (mut stored, mut records) = (None, Records::new());
         let store = self.client.store();
-        if let Some(store) = store.filter(|_| self.persistent.get() && !self.has_journal()) {
+        if let Some(store) = store.filter(|_| self.is_persistent() && !self.has_journal()) {
             // The read must see the changes that have arrived since the document was opened.
             if store.failure().is_none() {
                 store.commit_now();
@@ -112,10 +112,10 @@ impl Document {
         version: &[u8],
     ) -> Result<(), Failure> {
         self.apply_journal_change(label, version)?;
-        if let Some(tabs) = self.client.tabs().filter(|_| self.persistent.get()) {
+        if let Some(tabs) = self.client.tabs().filter(|_| self.is_persistent()) {
             tabs.notify(&Notice::Journal(JournalChange {
                 document: self.name.as_str().into(),
-                owner: self.owner.borrow().as_deref().map(Into::into),
+                owner: self.owner().as_deref().map(Into::into),
                 label: label.map(Into::into),
                 version: Uint8Array::from(version).into(),
             }));
@@ -124,7 +124,7 @@ impl Document {
     }
 
     pub(crate) fn repeat_journal_change(&self, change: &JournalChange) {
-        if self.persistent.get() && self.owner.borrow().as_deref() == change.owner.as_deref() {
+        if self.is_persistent() && self.owner().as_deref() == change.owner.as_deref() {
             let version = Uint8Array::new(&change.version).to_vec();
             // This fails if the journal is not open here. The tab then keeps the stored one.
             let _ = self.apply_journal_change(change.label.as_deref(), &version);

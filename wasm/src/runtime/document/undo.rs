@@ -28,7 +28,7 @@ impl Document {
             return;
         }
         self.undo.borrow_mut().forget_erased(&self.doc.borrow());
-        if !self.persistent.get() {
+        if !self.is_persistent() {
             stashing::on_erasure(self);
         }
     }

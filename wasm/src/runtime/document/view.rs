@@ -19,7 +19,7 @@ impl Document {
         self.commit();
         // Storing the whole document again deletes the view.
         let revision = || self.version().digest() ^ self.stored.borrow().whole_at;
-        (self.persistent.get() && self.has_metadata()).then(|| revision().to_string())
+        (self.is_persistent() && self.has_metadata()).then(|| revision().to_string())
     }
 
     /// Writes the view, or deletes it if `value` is `undefined` or the document is deleted. The transaction begins at once, after the queued records, so a

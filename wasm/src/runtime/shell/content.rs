@@ -42,7 +42,7 @@ impl Content<Client> for Document {
         if !self.merge_keystroke(delta) {
             self.merge_bytes(delta)?;
         }
-        if self.persistent.get() && self.written.borrow().is_some() {
+        if self.is_persistent() && self.written.borrow().is_some() {
             let mut merged = Written::default();
             merged.note(delta);
             self.has_merged_hashes
@@ -65,7 +65,7 @@ impl Content<Client> for Document {
             let message = "the stored copy cannot be merged with the copy in memory";
             return Err(Failure::new(code::STORE_CORRUPT, message));
         }
-        if !self.persistent.get() {
+        if !self.is_persistent() {
             self.stored.borrow_mut().damaged = damaged;
         }
         match own.flatten() {
@@ -107,7 +107,7 @@ impl Content<Client> for Document {
 
     fn replace(&self, state: Option<&[u8]>) -> bool {
         self.undo.borrow_mut().clear();
-        if !self.persistent.get() {
+        if !self.is_persistent() {
             // Closing does not overwrite the workspace's copy if the document ends up empty.
             self.client.memory_copies.borrow_mut().remove(&self.name);
         }
@@ -181,7 +181,7 @@ impl Content<Client> for Document {
             }),
             Write::Outbox(key, entry) => store.queue(&name, |it| it.set_outbox_entry(key, entry)),
             Write::Origin(origin) => store.queue(&name, |it| it.set_origin(origin)),
-            Write::Owner => store.set_owner(&name, self.owner.borrow().clone()),
+            Write::Owner => store.set_owner(&name, self.owner()),
         }
     }
 

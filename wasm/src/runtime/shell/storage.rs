@@ -101,7 +101,7 @@ impl Client {
 
     /// The current user, and the destination of their changes.
     fn account(&self) -> (Owner, Destination) {
-        let setup = self.setup.borrow();
+        let setup = self.setup();
         (setup.owner(), setup.destination())
     }
 }
@@ -116,7 +116,7 @@ impl Storage for Client {
     }
 
     fn may_connect(&self) -> bool {
-        opening::has_backend(&self.setup.borrow())
+        opening::has_backend(&self.setup())
     }
 
     async fn open_storage(&self, extra: Duration) -> Result<(), Failure> {
@@ -129,7 +129,7 @@ impl Storage for Client {
             code::STORAGE_FAILED => Failure::new(code::STORAGE_UNAVAILABLE, error.message),
             _ => error.into(),
         })?;
-        let setup = self.setup.borrow().clone();
+        let setup = self.setup();
         // A client without a relay leaves the move to a later one. After a failure, the next start tries again.
         if !setup.relays.is_empty()
             && let Ok(Some(source)) = opening::move_source(&database, &setup).await
@@ -403,7 +403,7 @@ impl Storage for Client {
                 &store.read(Freshness::Latest, queries::key_history).await?,
             );
         }
-        let relays = self.setup.borrow().relays.clone();
+        let relays = self.setup().relays.clone();
         (self.query(|view| listing::read(view, user.as_deref(), prefix, &relays))).await
     }
 
@@ -452,6 +452,6 @@ impl Storage for Client {
     }
 
     fn retire_without_storage(&self, replica: ReplicaId, failure: &Failure) -> bool {
-        failure.code != code::STORAGE_FULL && retired_ids::retire(&self.setup.borrow(), replica)
+        failure.code != code::STORAGE_FULL && retired_ids::retire(&self.setup(), replica)
     }
 }

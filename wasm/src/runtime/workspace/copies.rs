@@ -49,7 +49,7 @@ impl Workspace {
             let copy = client.read_memory(name);
             (copy.acks(), None, copy.records)
         };
-        let stashed = stashing::visible(client, self.user.borrow().as_deref());
+        let stashed = stashing::visible(client, self.user().as_deref());
         let own = stashed.iter().filter(|it| it.name == *name);
         (copy.records).extend(
             own.filter_map(stash::Changes::record)
@@ -64,7 +64,7 @@ impl Workspace {
 
     /// The names of all documents that have a snapshot from before their expiry, also outside the prefix. Names may repeat.
     pub(crate) async fn expired_names(&self) -> Result<Array, Failure> {
-        let (user, names) = (self.user.borrow().clone(), Array::new());
+        let (user, names) = (self.user(), Array::new());
         self.client.commit_unless_failing();
         if self.store().is_some() {
             let query = |view: &View<'_>| inventory::with_row(view, EXPIRED, user.as_deref());
@@ -80,10 +80,10 @@ impl Workspace {
 
     /// The names of all local copies, also outside the prefix. A name is repeated if it has several copies.
     pub(crate) async fn stored_names(&self) -> Result<Array, Failure> {
-        let user = self.user.borrow().clone();
+        let user = self.user();
         let names = Array::new();
         if let Some(store) = self.store() {
-            let takes_guest_copies = self.client.setup.borrow().takes_guest_copies();
+            let takes_guest_copies = self.client.setup().takes_guest_copies();
             let query = |view: &View<'_>| {
                 let owners = layout::visible_to(user.as_deref());
                 let owners = owners.filter(|it| it.is_some() || takes_guest_copies);
@@ -111,7 +111,7 @@ impl Workspace {
 
     /// Reads the current index rows of some documents; see `readIndex` in `ts/core.d.ts`.
     pub(crate) async fn read_index(&self, names: &[String]) -> Result<Array, Failure> {
-        let user = self.user.borrow().clone();
+        let user = self.user();
         let find = |view: &View<'_>, name: &str| {
             let name = DocumentName::new(name).ok()?;
             let (own, guest) = (
@@ -196,11 +196,11 @@ impl Workspace {
     }
 
     fn describe_open(&self, document: &Document, with_content: bool) -> Option<Array> {
-        let id = CopyId::new(document.owner.borrow().as_deref(), &document.name);
+        let id = CopyId::new(document.owner().as_deref(), &document.name);
         let bytes = document.stored.borrow().bytes();
         let info = self.describe(&id, bytes, &document.doc.borrow(), with_content);
         // The workspace index describes only stored copies.
-        if let Some(info) = info.as_ref().filter(|_| !document.persistent.get()) {
+        if let Some(info) = info.as_ref().filter(|_| !document.is_persistent()) {
             info.set(1, JsValue::UNDEFINED);
         }
         info.inspect(|it| it.set(5, self.is_fragment(document).into()))
@@ -231,9 +231,9 @@ impl Workspace {
 /// document is not stored, its workspace keeps it in memory.
 pub(crate) fn on_closing(document: &Document) {
     let (client, name, doc) = (&document.client, &document.name, document.doc.borrow());
-    if !document.persistent.get() {
+    if !document.is_persistent() {
         if !doc.version().is_empty() && client.workspace_for(name).is_some() {
-            let owner = document.owner.borrow().clone();
+            let owner = document.owner();
             let copy = Box::new(snapshot_copy(
                 document.format,
                 &doc,

@@ -62,7 +62,7 @@ impl Workspace {
             self.download_ended(&name, DownloadResult::Superseded);
         }
         let download = self.take_download()?;
-        let id = CopyId::new(client.setup.borrow().owner().as_deref(), &download.name);
+        let id = CopyId::new(client.setup().owner().as_deref(), &download.name);
         let (format, seed) = (client.format_of(&id.name), self.begin_downloads());
         let bytes = if self.is_persistent() {
             downloads::add(

@@ -121,7 +121,7 @@ impl<S: Shell> Workspace<S> {
     fn is_incomplete(&self, name: &DocumentName) -> bool {
         let lacks_copy = |it: Rc<S::Content>| {
             let may_hide_copy = self.is_persistent() && it.version().is_empty();
-            !it.persistent.get() && (may_hide_copy || !it.progress().is_loaded)
+            !it.is_persistent() && (may_hide_copy || !it.progress().is_loaded)
         };
         (self.is_persistent() || self.is_unreadable())
             && self.client.document(name).is_some_and(lacks_copy)
@@ -143,7 +143,7 @@ impl<S: Shell> Workspace<S> {
         let is_due = self.is_unknown_name(name) && is_probably_new();
         match client.connectivity().0 {
             State::Connecting if is_due && !client.awaits_token() => {
-                Some(client.connection.connecting_since.get() + NEW_NAME_TIME)
+                Some(client.core().connection.connecting_since + NEW_NAME_TIME)
             }
             State::Offline
                 if self.is_unknown_name(name) && client.login_retry_deadline().is_none() =>
@@ -210,7 +210,7 @@ impl<S: Shell> Workspace<S> {
     }
 
     fn check_open(&self, is_cancelled: IsCancelled<'_>) -> Result<(), S::Error> {
-        if self.has_ended.get() || is_cancelled() {
+        if self.state().has_ended || is_cancelled() {
             return Err(Error::WorkspaceClosed.into());
         }
         Ok(())
@@ -328,7 +328,7 @@ impl<S: Shell> Workspace<S> {
             ANSWER_TIME
         };
         let mut answer = (client.now() + answer_time, None);
-        let cuts = client.connection.cuts.get();
+        let cuts = client.core().connection.cuts;
         loop {
             self.check_open(is_cancelled)?;
             if !document.is_open() {
@@ -406,7 +406,7 @@ impl<S: Shell> Document<S> {
             return Err(Error::Expired(self.name.clone()).into());
         }
         if copy.is_some() || matches!(task, Task::Mark(_, Kept::Discarded)) {
-            self.remembers_ids.set(true);
+            self.state_mut().remembers_ids = true;
             self.choose_id(&content);
         }
         let now_ms = client.system_time().as_millis();

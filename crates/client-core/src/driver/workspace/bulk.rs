@@ -128,8 +128,8 @@ impl<S: Shell, E: Editor<S>> Update<S, E> {
         if names.iter().any(may_exist) {
             workspace.refresh_listing().await;
         }
-        let removals = &workspace.client.storage.removals;
-        let removals_before = removals.get();
+        let removals = || workspace.client.core().storage.removals;
+        let removals_before = removals();
         let mut copies = workspace.read_for_drafts(&names, &self.editor).await;
         let mut names = names.into_iter();
         while let Some(name) = names.next() {
@@ -144,7 +144,7 @@ impl<S: Shell, E: Editor<S>> Update<S, E> {
             self.running.set(self.running.get() + 1);
             let copy = copies
                 .remove(&name)
-                .filter(|_| removals.get() == removals_before);
+                .filter(|_| removals() == removals_before);
             match copy.and_then(|it| workspace.edit_draft(&name, *it, &self.editor)) {
                 Some(draft) if draft.has_draft_edits() => {
                     batch.push(workspace.client.add_to_batch(&draft));
@@ -217,7 +217,7 @@ impl<S: Shell> Workspace<S> {
         let (client, core) = (&self.client, self.client.core());
         let is_free = self.is_stored()
             && !self.needs_scan()
-            && *self.user.borrow() == client.setup.borrow().owner()
+            && self.user() == client.setup().owner()
             && client.may_draft()
             && client.is_at_rest(name)
             && !(core.is_held(name) || core.is_refused(name))
@@ -243,7 +243,7 @@ impl<S: Shell> Workspace<S> {
             }
         }
         if !wanted.is_empty() {
-            let owner = self.client.setup.borrow().owner();
+            let owner = self.client.setup().owner();
             let wanted: Vec<_> = wanted.into_iter().collect();
             let read = self.client.read_all(&wanted, owner).await;
             for (name, copy) in read.into_iter().flatten() {
@@ -263,8 +263,7 @@ impl<S: Shell> Workspace<S> {
         editor: &impl Editor<S>,
     ) -> Option<Rc<S::Content>> {
         let (client, digest) = (&self.client, self.draft_digest(name)?);
-        let is_usable =
-            copy.bytes <= DRAFT_BYTES_MAX && copy.owner == client.setup.borrow().owner();
+        let is_usable = copy.bytes <= DRAFT_BYTES_MAX && copy.owner == client.setup().owner();
         let (mut copy, mut draft) = (is_usable.then_some(copy), None);
         editor.edit(name, &mut |handle| {
             let document = client

@@ -1,6 +1,5 @@
 //! Elects the tab that downloads a workspace. Downloads are idempotent, so a second leader only wastes work.
 
-use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -26,20 +25,20 @@ enum Stand {
 #[derive(Default)]
 pub(super) struct Election {
     /// Which documents the workspace stores. `None` before the election starts, and once the workspace is closing.
-    keep: Cell<Option<Keep>>,
-    stand: RefCell<Stand>,
+    keep: Option<Keep>,
+    stand: Stand,
     /// Whether a document could not be decrypted since the workspace was last synced.
-    has_lacked_key: Cell<bool>,
+    has_lacked_key: bool,
     /// When the lock is stolen, and the number of downloads that were pending at the last look.
-    takeover: Cell<Option<(Time, usize)>>,
+    takeover: Option<(Time, usize)>,
 }
 
 impl<S: Shell> Workspace<S> {
     pub(super) fn run_election(self: &Rc<Self>, keep: Keep) {
-        self.election.keep.set(Some(keep));
+        self.state_mut().election.keep = Some(keep);
         let workspace = self.clone();
         self.client.spawn(async move {
-            while !workspace.has_ended() && workspace.election.keep.get().is_some() {
+            while !workspace.has_ended() && workspace.state().election.keep.is_some() {
                 let woken = workspace.progress.next();
                 workspace.elect();
                 workspace.watch_leader();
@@ -50,23 +49,23 @@ impl<S: Shell> Workspace<S> {
 
     /// Returns whether this tab downloads on behalf of all tabs.
     pub fn is_leader(&self) -> bool {
-        self.leads.get().is_some()
+        self.state().leads.is_some()
     }
 
     /// Reports whether this tab holds the lock.
     pub fn on_lock(&self, is_held: bool) {
-        if matches!(*self.election.stand.borrow(), Stand::Among(_)) {
+        if matches!(self.state().election.stand, Stand::Among(_)) {
             self.lead(is_held);
         }
     }
 
     /// Returns which documents the workspace stores.
     pub(super) fn keep(&self) -> Keep {
-        (self.election.keep.get().or(self.leads.get())).unwrap_or(Keep::Opened)
+        (self.state().election.keep.or(self.state().leads)).unwrap_or(Keep::Opened)
     }
 
     pub(super) fn is_running(&self) -> bool {
-        self.election.keep.get().is_some()
+        self.state().election.keep.is_some()
     }
 
     /// Returns the number of documents that this tab or the leader has yet to download.
@@ -80,14 +79,14 @@ impl<S: Shell> Workspace<S> {
 
     /// Leaves the election permanently.
     pub(super) fn resign(&self) {
-        if self.election.keep.take().is_some() {
+        if self.state_mut().election.keep.take().is_some() {
             self.take_stand(&Stand::Out);
         }
     }
 
     fn lead(&self, leads: bool) {
-        let keep = self.election.keep.get().filter(|_| leads);
-        if self.leads.get() != keep {
+        let keep = self.state().election.keep.filter(|_| leads);
+        if self.state().leads != keep {
             self.set_leading(keep);
             self.wake();
         }
@@ -95,29 +94,30 @@ impl<S: Shell> Workspace<S> {
 
     /// Only a connected tab competes, so that one which is offline, refused or suspended holds up no other.
     fn elect(&self) {
-        let (client, has_lacked_key) = (&self.client, &self.election.has_lacked_key);
+        let client = &self.client;
         let refusal = self.listing_status().error.map(|it| it.code);
         let lacks_key = refusal
             .is_some_and(|it| it == ErrorCode::KEY_MISSING || it == ErrorCode::DECRYPTION_FAILED);
         if client.connectivity().0 != State::Online || refusal.is_some() && !lacks_key {
             return self.take_stand(&Stand::Out);
         }
-        if lacks_key || has_lacked_key.get() {
-            has_lacked_key.set(!matches!(self.sync_state(), SyncState::Synced));
+        if lacks_key || self.state().election.has_lacked_key {
+            self.state_mut().election.has_lacked_key =
+                !matches!(self.sync_state(), SyncState::Synced);
         }
         // A tab that lacks a key frees the lock. Another tab may have the key, and must otherwise find the refusal itself.
-        if has_lacked_key.get() || !self.is_stored() {
+        if self.state().election.has_lacked_key || !self.is_stored() {
             return self.take_stand(&Stand::Alone);
         }
-        let identity = client.setup.borrow().identity().to_owned();
+        let identity = client.setup().identity().to_owned();
         self.take_stand(&Stand::Among(identity));
     }
 
     fn take_stand(&self, stand: &Stand) {
-        if *self.election.stand.borrow() == *stand {
+        if self.state().election.stand == *stand {
             return;
         }
-        self.election.stand.replace(stand.clone());
+        self.state_mut().election.stand = stand.clone();
         let leads = match stand {
             Stand::Among(_) => !self.index.compete(Candidacy::Queue),
             Stand::Out | Stand::Alone => {
@@ -129,13 +129,13 @@ impl<S: Shell> Workspace<S> {
     }
 
     fn watch_leader(&self) {
-        let takeover = &self.election.takeover;
         let pending = if self.is_leader() {
             0
         } else {
             self.pending_downloads()
         };
-        let due = match takeover.take() {
+        let before = self.state_mut().election.takeover.take();
+        let due = match before {
             _ if pending == 0 => return,
             Some((due, before)) if pending >= before => due,
             _ => self.client.now() + TAKEOVER_TIME,
@@ -143,7 +143,7 @@ impl<S: Shell> Workspace<S> {
         if self.is_due(due) {
             self.index.compete(Candidacy::Steal);
         } else {
-            takeover.set(Some((due, pending)));
+            self.state_mut().election.takeover = Some((due, pending));
         }
     }
 }

@@ -22,7 +22,7 @@ const REPEATS_MAX: u64 = 3;
 impl<S: Shell> Workspace<S> {
     /// Returns whether the workspace can do without a document's copy.
     fn only_caches(&self, name: &DocumentName) -> bool {
-        self.partial.get().cache_bytes.is_some() && !self.is_kept(name)
+        self.state().partial.cache_bytes.is_some() && !self.is_kept(name)
     }
 
     pub(super) fn plan_eviction(&self) {
@@ -30,9 +30,9 @@ impl<S: Shell> Workspace<S> {
     }
 
     fn plan_eviction_in(&self, delay: Duration) {
-        let (due, time) = (&self.rows.eviction_due, self.client.now() + delay);
-        if self.partial.get().cache_bytes.is_some() && due.get().is_none_or(|it| time < it) {
-            due.set(Some(time));
+        let (due, time) = (self.state().rows.eviction_due, self.client.now() + delay);
+        if self.state().partial.cache_bytes.is_some() && due.is_none_or(|it| time < it) {
+            self.state_mut().rows.eviction_due = Some(time);
             self.work.wake();
         }
     }
@@ -51,7 +51,7 @@ impl<S: Shell> Workspace<S> {
             let is_idle = client.is_at_rest(name)
                 && !(core.node().is_in_use(name) || core.is_held(name) || core.doubts(name));
             if is_idle && entry.listed_digest() == Some(entry.digest()) {
-                let attempts = self.rows.evictions.borrow().get(name).map_or(0, |it| *it);
+                let attempts = self.state().rows.evictions.get(name).map_or(0, |it| *it);
                 copies.push(Evictable {
                     name: name.clone(),
                     digest: entry.digest(),
@@ -64,13 +64,13 @@ impl<S: Shell> Workspace<S> {
     }
 
     fn count_attempt(&self, name: DocumentName) {
-        *self.rows.evictions.borrow_mut().entry(name).or_default() += 1;
+        *self.state_mut().rows.evictions.entry(name).or_default() += 1;
     }
 
     pub(super) async fn evict_if_due(&self) {
-        let (client, due) = (&self.client, &self.rows.eviction_due);
-        let limit = self.partial.get().cache_bytes;
-        let Some(limit) = limit.filter(|_| due.get().is_some_and(|it| self.is_due(it))) else {
+        let (client, due) = (&self.client, self.state().rows.eviction_due);
+        let limit = self.state().partial.cache_bytes;
+        let Some(limit) = limit.filter(|_| due.is_some_and(|it| self.is_due(it))) else {
             return;
         };
         // Until then the app's choices are incomplete, or this device may have changes that the relay has lost.
@@ -87,10 +87,10 @@ impl<S: Shell> Workspace<S> {
         if !is_certain {
             return client.wake_workspaces_at(client.now() + RETRY_DELAY);
         }
-        due.take();
+        self.state_mut().rows.eviction_due = None;
         // A document in memory blocks the eviction of its copy. Dropping it costs at most one more replica ID.
         let is_cached = |name: &DocumentName| self.covers(name) && self.only_caches(name);
-        (client.process).drop_sent(&client.setup.borrow(), &is_cached);
+        (client.process).drop_sent(&client.setup(), &is_cached);
         let (bytes, copies) = self.cached();
         if bytes > limit {
             self.plan_eviction_in(RETRY_DELAY);
@@ -106,7 +106,7 @@ impl<S: Shell> Workspace<S> {
         // A later time is that of a clock which has been set back since.
         let (now, delay) = (client.system_time().as_millis(), DELAY.as_millis() as u64);
         let recent = Time::from_millis(now.saturating_sub(delay))..Time::from_millis(now + delay);
-        let owner = self.user.borrow().clone();
+        let owner = self.user();
         let evicted = client
             .evict(owner, copies, (excess, recent))
             .await
@@ -133,7 +133,7 @@ impl<S: Shell> Driver<S> {
         let mut workspaces = self.workspaces();
         workspaces.retain(|it| it.is_stored() && it.only_caches(name) && is_listed(it));
         if let Some(workspace) = workspaces.first() {
-            let (shell, owner) = (self.shell(), workspace.user.borrow().clone());
+            let (shell, owner) = (self.shell(), workspace.user());
             shell.store_record(owner, Record::Used(name, shell.system_time()));
             shell.commit();
             workspace.plan_eviction();

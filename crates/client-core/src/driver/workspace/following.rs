@@ -31,7 +31,7 @@ impl<S: Shell> Workspace<S> {
     /// `state` is the present [`Self::sync_state`]. Call it after each change of the status, because it advances the catching up. O(documents).
     pub fn is_following(self: &Rc<Self>, state: &SyncState<S::Error>) -> bool {
         let (client, listing) = (&self.client, self.listing_status());
-        let mut following = self.following.take();
+        let mut following = std::mem::take(&mut self.state_mut().following);
         let is_online = client.connectivity().0 == State::Online && listing.listed;
         if !is_online || self.pending_downloads() > OUTDATED_MAX {
             return false;
@@ -52,13 +52,13 @@ impl<S: Shell> Workspace<S> {
             following.has_caught_up = self.has_caught_up(&mut following.wait).is_some();
         }
         let has_caught_up = following.has_caught_up;
-        self.following.replace(following);
+        self.state_mut().following = following;
         has_caught_up && is_left_to_others
     }
 
     /// Returns the number of documents that `status.progress` counts. It is 0 while only other users' keystrokes are arriving.
     pub fn shown_downloads(&self) -> usize {
-        let is_download = !self.following.borrow().has_caught_up || self.lacks_copies();
+        let is_download = !self.state().following.has_caught_up || self.lacks_copies();
         usize::from(is_download) * self.pending_downloads()
     }
 
@@ -85,7 +85,7 @@ impl<S: Shell> Driver<S> {
     /// Makes the workspaces catch up again, because the connection has ended.
     pub(in crate::driver) fn stop_following(&self) {
         for workspace in &*self.workspaces.borrow() {
-            workspace.following.take();
+            workspace.state_mut().following = Following::default();
         }
     }
 }

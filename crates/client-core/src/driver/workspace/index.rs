@@ -2,7 +2,6 @@
 //!
 //! It does all of that in sequence, so that an older read never overwrites a newer one in the index.
 
-use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -21,49 +20,31 @@ const UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 const DOCUMENTS_PER_UPDATE: usize = 96;
 
-pub(super) struct Indexing<E> {
+#[derive(Default)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
+pub(super) struct Indexing {
     /// The documents whose copy may differ from the index.
-    dirty: RefCell<BTreeSet<DocumentName>>,
-    needs_scan: Cell<bool>,
+    dirty: BTreeSet<DocumentName>,
+    needs_scan: bool,
     /// Whether the stored copies have been listed once.
-    has_scanned: Cell<bool>,
+    has_scanned: bool,
     /// Whether the host has no storage by default, which is then not reported.
-    expects_memory: Cell<bool>,
-    is_working: Cell<bool>,
+    expects_memory: bool,
+    is_working: bool,
     /// Whether the last read of the outbox has found unsent changes. No event tells of the acknowledgements that other tabs receive.
-    has_unsent: Cell<bool>,
-    update_due: Cell<Time>,
-    scan_due: Cell<Time>,
+    has_unsent: bool,
+    update_due: Time,
+    scan_due: Time,
     /// The number of updates that have ended.
-    pub(super) updates: Cell<u32>,
+    pub(super) updates: u32,
     /// The number of waits for `synced`.
-    pub(super) waiters: Cell<usize>,
-    /// The number of failures of the loop, and the last one.
-    pub(super) failures: RefCell<(u32, Option<E>)>,
-}
-
-impl<E> Default for Indexing<E> {
-    fn default() -> Self {
-        Self {
-            dirty: RefCell::default(),
-            needs_scan: Cell::default(),
-            has_scanned: Cell::default(),
-            expects_memory: Cell::default(),
-            is_working: Cell::default(),
-            has_unsent: Cell::default(),
-            update_due: Cell::default(),
-            scan_due: Cell::default(),
-            updates: Cell::default(),
-            waiters: Cell::default(),
-            failures: RefCell::default(),
-        }
-    }
+    pub(super) waiters: usize,
 }
 
 impl<S: Shell> Workspace<S> {
     /// Reads the local state for [`Self::start`]. If storage fails, the workspace starts without it, and the loop tries again.
     pub async fn load(&self, expects_memory: bool) {
-        self.indexing.expects_memory.set(expects_memory);
+        self.state_mut().indexing.expects_memory = expects_memory;
         if let Err(error) = self.scan().await {
             self.retry_later(error);
         }
@@ -88,7 +69,7 @@ impl<S: Shell> Workspace<S> {
     /// Records that a local copy has changed.
     pub fn mark_dirty(&self, name: &DocumentName) {
         if self.client.options.has_outbox() {
-            self.indexing.dirty.borrow_mut().insert(name.clone());
+            self.state_mut().indexing.dirty.insert(name.clone());
             self.index
                 .tell(WorkspaceEvent::Written(Some(name.as_str())));
             self.work.wake();
@@ -97,7 +78,7 @@ impl<S: Shell> Workspace<S> {
 
     /// Returns whether a local copy may differ from the index.
     pub fn is_dirty(&self, name: &DocumentName) -> bool {
-        self.indexing.dirty.borrow().contains(name)
+        self.state().indexing.dirty.contains(name)
     }
 
     /// Tells the other workspaces and tabs of a copy that this workspace has stored and indexed.
@@ -112,39 +93,37 @@ impl<S: Shell> Workspace<S> {
 
     /// Records that any local copy may have appeared or disappeared.
     pub(super) fn rescan(&self) {
-        let indexing = &self.indexing;
-        indexing.needs_scan.set(self.client.options.has_outbox());
-        indexing.scan_due.take();
+        self.state_mut().indexing.needs_scan = self.client.options.has_outbox();
+        self.state_mut().indexing.scan_due = Time::default();
         self.index.tell(WorkspaceEvent::Written(None));
         self.wake();
     }
 
     /// Returns whether the list has been complete, now or in an earlier session, and the local copies could be read.
     pub fn is_loaded(&self) -> bool {
-        self.has_listing() && self.indexing.has_scanned.get()
+        self.has_listing() && self.state().indexing.has_scanned
     }
 
     pub(super) fn needs_scan(&self) -> bool {
-        self.indexing.needs_scan.get()
+        self.state().indexing.needs_scan
     }
 
     pub(super) fn is_indexing(&self) -> bool {
-        let indexing = &self.indexing;
-        indexing.is_working.get()
+        self.state().indexing.is_working
             || self.needs_scan()
-            || !indexing.dirty.borrow().is_empty()
+            || !self.state().indexing.dirty.is_empty()
             || self.has_unchosen_rows()
     }
 
     /// Brings the index up to date and retries the uploads, because the app has begun to wait.
     pub(super) fn hurry(&self) {
-        self.indexing.update_due.take();
+        self.state_mut().indexing.update_due = Time::default();
         self.upload_unsent();
         self.wake();
     }
 
     fn upload_unsent(&self) {
-        if self.indexing.has_unsent.get() || self.client.core().has_closed_unsent(&self.prefix) {
+        if self.state().indexing.has_unsent || self.client.core().has_closed_unsent(&self.prefix) {
             self.client.update(Core::upload);
         }
     }
@@ -159,17 +138,17 @@ impl<S: Shell> Workspace<S> {
     }
 
     async fn work_once(&self) -> Result<(), S::Error> {
-        let (indexing, client) = (&self.indexing, &self.client);
-        if self.needs_scan() && self.is_due(indexing.scan_due.get()) {
+        let client = &self.client;
+        if self.needs_scan() && self.is_due(self.state().indexing.scan_due) {
             self.busy(self.scan()).await?;
         }
         let has_downloads = !self.has_ended() && client.core().has_downloads();
         if has_downloads && self.busy(self.index.store_downloads(self)).await? {
             self.work.wake();
         }
-        let is_watching = || indexing.has_unsent.get() || self.index.has_transfers();
-        let has_update = !indexing.dirty.borrow().is_empty() || is_watching();
-        if has_update && self.is_due(indexing.update_due.get()) {
+        let is_watching = || self.state().indexing.has_unsent || self.index.has_transfers();
+        let has_update = !self.state().indexing.dirty.is_empty() || is_watching();
+        if has_update && self.is_due(self.state().indexing.update_due) {
             self.busy(self.update_index()).await?;
             if is_watching() {
                 let is_uploading = client.connectivity().0 == State::Online
@@ -191,9 +170,9 @@ impl<S: Shell> Workspace<S> {
     }
 
     async fn busy<T>(&self, work: impl std::future::Future<Output = T>) -> T {
-        self.indexing.is_working.set(true);
+        self.state_mut().indexing.is_working = true;
         let result = work.await;
-        self.indexing.is_working.set(false);
+        self.state_mut().indexing.is_working = false;
         self.plan_caches();
         self.plan_eviction();
         self.on_progress();
@@ -201,14 +180,14 @@ impl<S: Shell> Workspace<S> {
     }
 
     async fn scan(&self) -> Result<(), S::Error> {
-        let (indexing, client) = (&self.indexing, &self.client);
-        if !indexing.expects_memory.get()
+        let client = &self.client;
+        if !self.state().indexing.expects_memory
             && let Err(error) = self.attach().await
         {
             self.index.tell(WorkspaceEvent::Error(error));
         }
         // Attaching applies the removals of earlier sessions, and this scan covers them.
-        indexing.needs_scan.set(false);
+        self.state_mut().indexing.needs_scan = false;
         self.observe_outbox(true).await;
         if client.connectivity().0 == State::Local && self.is_stored() {
             // These documents were closed before storage became available.
@@ -218,21 +197,19 @@ impl<S: Shell> Workspace<S> {
         }
         self.index.update(self, None).await?;
         self.mark_all_rows();
-        indexing
-            .has_scanned
-            .set(indexing.has_scanned.get() || !self.is_unreadable());
+        self.state_mut().indexing.has_scanned =
+            self.state().indexing.has_scanned || !self.is_unreadable();
         Ok(())
     }
 
     async fn update_index(&self) -> Result<(), S::Error> {
-        let indexing = &self.indexing;
-        let mut names: Vec<_> = indexing.dirty.borrow().iter().cloned().collect();
+        let mut names: Vec<_> = self.state().indexing.dirty.iter().cloned().collect();
         // Otherwise the index reads each copy that another tab has written, and with it that tab's outbox entries.
         let is_poll = names.is_empty();
         loop {
             let rest = names.split_off(names.len().min(DOCUMENTS_PER_UPDATE));
             for name in &names {
-                indexing.dirty.borrow_mut().remove(name);
+                self.state_mut().indexing.dirty.remove(name);
             }
             self.index.update(self, Some(&names)).await?;
             self.mark_rows(names.iter());
@@ -243,33 +220,33 @@ impl<S: Shell> Workspace<S> {
             self.on_progress();
         }
         self.observe_outbox(is_poll).await;
-        indexing.updates.set(indexing.updates.get() + 1);
-        let is_awaited = indexing.waiters.get() > 0 && !indexing.has_unsent.get();
+        self.state_mut().indexing.updates += 1;
+        let is_awaited = self.state().indexing.waiters > 0 && !self.state().indexing.has_unsent;
         let pause = if is_awaited {
             Duration::ZERO
         } else {
             UPDATE_INTERVAL
         };
-        indexing.update_due.set(self.client.now() + pause);
+        self.state_mut().indexing.update_due = self.client.now() + pause;
         Ok(())
     }
 
     pub(super) async fn observe_outbox(&self, is_exact: bool) {
         self.client.observe_outbox(is_exact).await;
         let unsent = self.client.core().unsent(&self.prefix);
-        self.indexing.has_unsent.set(!unsent.is_empty());
+        self.state_mut().indexing.has_unsent = !unsent.is_empty();
     }
 
     fn retry_later(&self, error: S::Error) {
-        let (indexing, due) = (&self.indexing, self.client.now() + IDLE_INTERVAL);
+        let due = self.client.now() + IDLE_INTERVAL;
         if self.has_ended() {
             return;
         }
         self.index.tell(WorkspaceEvent::Error(error.clone()));
-        let count = indexing.failures.borrow().0 + 1;
-        indexing.failures.replace((count, Some(error)));
-        indexing.needs_scan.set(true);
-        indexing.scan_due.set(due);
+        let count = self.state().failures.0 + 1;
+        self.state_mut().failures = (count, Some(error));
+        self.state_mut().indexing.needs_scan = true;
+        self.state_mut().indexing.scan_due = due;
         self.client.wake_workspaces_at(due);
         self.on_progress();
     }

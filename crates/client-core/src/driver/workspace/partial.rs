@@ -1,6 +1,5 @@
 //! Lists a row for each document, and lets the app choose from those rows which documents the device keeps.
 
-use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
@@ -24,19 +23,25 @@ pub struct Partial {
 #[derive(Default)]
 pub(super) struct Rows {
     /// The documents whose row may have changed since the app last saw it.
-    unchosen: RefCell<BTreeSet<DocumentName>>,
+    unchosen: BTreeSet<DocumentName>,
     /// Whether the app is looking at some rows.
-    is_choosing: Cell<bool>,
-    kept: RefCell<BTreeSet<DocumentName>>,
-    pub(super) is_filled: Cell<bool>,
-    pub(super) eviction_due: Cell<Option<Time>>,
+    is_choosing: bool,
+    kept: BTreeSet<DocumentName>,
+    pub(super) is_filled: bool,
+    pub(super) eviction_due: Option<Time>,
     /// How often this workspace has evicted each document, or has put that off, since it last kept it.
-    pub(super) evictions: RefCell<BTreeMap<DocumentName, u64>>,
+    pub(super) evictions: BTreeMap<DocumentName, u64>,
 }
 
 impl<S: Shell> Workspace<S> {
-    pub(crate) fn has_rows(&self) -> bool {
-        self.partial.get().has_rows
+    /// Makes the workspace hold only some of its documents. Call it before [`Self::load`].
+    pub fn set_partial(&self, partial: Partial) {
+        self.state_mut().partial = partial;
+    }
+
+    /// Returns whether the workspace lists the fields of all documents.
+    pub fn has_rows(&self) -> bool {
+        self.state().partial.has_rows
     }
 
     /// Returns the [selection](driftwood_sync::Listing::selection) that the fields follow, once a relay has stated it.
@@ -46,7 +51,7 @@ impl<S: Shell> Workspace<S> {
             .node()
             .workspace_selection(&self.prefix)
             .cloned();
-        listed.or_else(|| self.staged_rest.borrow().selection.clone())
+        listed.or_else(|| self.state().staged_rest.selection.clone())
     }
 
     /// Returns whether the workspace needs fields, and no relay has said that it has some.
@@ -57,17 +62,17 @@ impl<S: Shell> Workspace<S> {
 
     /// Returns whether each listed document has had its row, or the copy to derive it from, now or in an earlier session.
     pub fn is_filled(&self) -> bool {
-        let is_filled = &self.rows.is_filled;
-        if !is_filled.get() && self.is_running() {
+        if !self.state().rows.is_filled && self.is_running() {
             let is_complete = self.listing_status().listed && !self.downloads_all();
             let is_chosen = || !(self.has_unchosen_rows() || self.has_untaken_rows());
             if is_complete && is_chosen() && !self.downloads_rows() {
-                is_filled.set(true);
-                self.listing.outdate();
+                self.state_mut().rows.is_filled = true;
+                self.state_mut().listing.outdate();
                 self.plan_caches();
             }
         }
-        is_filled.get() && !self.lacks_fields() || !self.client.options.settings.has_relay
+        self.state().rows.is_filled && !self.lacks_fields()
+            || !self.client.options.settings.has_relay
     }
 
     /// Returns whether a document is downloading whose row needs its copy, because its fields are too large for the listing.
@@ -80,7 +85,7 @@ impl<S: Shell> Workspace<S> {
                 .and_then(WorkspaceEntry::fields))
             .is_some_and(|it| it.starts_with(driftwood_sync::Rows::OMITTED))
         };
-        self.rows.kept.borrow().iter().any(lacks_row) && self.pending_downloads() > 0
+        self.state().rows.kept.iter().any(lacks_row) && self.pending_downloads() > 0
     }
 
     fn has_untaken_rows(&self) -> bool {
@@ -88,12 +93,12 @@ impl<S: Shell> Workspace<S> {
     }
 
     pub(super) fn has_unchosen_rows(&self) -> bool {
-        self.rows.is_choosing.get() || !self.rows.unchosen.borrow().is_empty()
+        self.state().rows.is_choosing || !self.state().rows.unchosen.is_empty()
     }
 
     pub(super) fn mark_rows<'a>(&self, names: impl Iterator<Item = &'a DocumentName>) {
         if self.has_rows() {
-            self.rows.unchosen.borrow_mut().extend(names.cloned());
+            self.state_mut().rows.unchosen.extend(names.cloned());
         }
     }
 
@@ -114,20 +119,19 @@ impl<S: Shell> Workspace<S> {
 
     /// Shows the app each row that has changed. Await it after [`Self::start`] for the rows that were stored.
     pub async fn update_rows(&self) -> Result<(), S::Error> {
-        let rows = &self.rows;
         self.take_rows();
-        while rows.is_choosing.get() {
+        while self.state().rows.is_choosing {
             self.progress.next().await;
         }
         // Rows that change meanwhile wait for the next call, so that this one ends.
-        let mut count = rows.unchosen.borrow().len();
+        let mut count = self.state().rows.unchosen.len();
         while count > 0 && !self.has_ended() {
-            let next = std::iter::from_fn(|| rows.unchosen.borrow_mut().pop_first());
+            let next = std::iter::from_fn(|| self.state_mut().rows.unchosen.pop_first());
             let names: Vec<_> = next.take(ROWS_PER_CHOICE).collect();
             count = count.saturating_sub(ROWS_PER_CHOICE);
-            rows.is_choosing.set(true);
+            self.state_mut().rows.is_choosing = true;
             let result = self.index.choose(self, &names).await;
-            rows.is_choosing.set(false);
+            self.state_mut().rows.is_choosing = false;
             self.plan_eviction();
             self.on_progress();
             result?;
@@ -137,21 +141,21 @@ impl<S: Shell> Workspace<S> {
 
     /// Returns whether the app has chosen to keep a document.
     pub(super) fn is_kept(&self, name: &DocumentName) -> bool {
-        self.rows.kept.borrow().contains(name)
+        self.state().rows.kept.contains(name)
     }
 
     /// Records for some documents whether the app keeps them.
     pub fn set_kept(&self, mut choices: Vec<(DocumentName, bool)>) {
-        let mut kept = self.rows.kept.borrow_mut();
+        let mut state = self.state_mut();
         choices.retain(|(name, is_kept)| match is_kept {
-            true => kept.insert(name.clone()),
-            false => kept.remove(name),
+            true => state.rows.kept.insert(name.clone()),
+            false => state.rows.kept.remove(name),
         });
-        drop(kept);
+        drop(state);
         if !choices.is_empty() {
             let sharing = self.sharing_listing();
             for (name, is_kept) in &mut choices {
-                self.rows.evictions.borrow_mut().remove(name);
+                self.state_mut().rows.evictions.remove(name);
                 *is_kept = sharing.iter().any(|it| it.is_kept(name));
             }
             (self.client).update(|core| core.keep_documents(&self.prefix, choices));
@@ -160,9 +164,9 @@ impl<S: Shell> Workspace<S> {
 
     pub(super) fn release_kept(&self) {
         let kept = self
+            .state()
             .rows
             .kept
-            .borrow()
             .iter()
             .map(|it| (it.clone(), false))
             .collect();

@@ -10,18 +10,19 @@ use crate::driver::io::Shell;
 use crate::driver::{Driver, hash_of};
 use crate::session::Call;
 
+/// Takes the grants out of a [stored cursor](Workspace::stored_cursor).
+pub(super) fn take_grants(stored: &mut Vec<u8>) -> u64 {
+    let (grants, cursor) = stored.split_first_chunk().unwrap_or((&[0; 8], &[]));
+    let grants = u64::from_le_bytes(*grants);
+    *stored = cursor.to_vec();
+    grants
+}
+
 impl<S: Shell> Workspace<S> {
     /// Returns the cursor to store with the listing's entries.
     pub fn stored_cursor(&self) -> Vec<u8> {
-        let grants = self.grants.get().unwrap_or_default().to_le_bytes();
+        let grants = self.state().grants.unwrap_or_default().to_le_bytes();
         [&grants, self.client.node().workspace_cursor(&self.prefix)].concat()
-    }
-
-    /// Takes the grants out of a [stored cursor](Self::stored_cursor).
-    pub(super) fn take_grants(&self, stored: &mut Vec<u8>) {
-        let (grants, cursor) = stored.split_first_chunk().unwrap_or((&[0; 8], &[]));
-        self.grants.set(Some(u64::from_le_bytes(*grants)));
-        *stored = cursor.to_vec();
     }
 
     fn is_answered(&self) -> bool {
@@ -42,16 +43,16 @@ impl<S: Shell> Workspace<S> {
     /// Forgets the rights of other grants, unless a connected relay is about to replace them.
     pub(super) fn review_rights(&self) {
         let client = &self.client;
-        let grants = (client.setup.borrow().login.as_ref()).map(|it| hash_of(&[&it.identity]));
-        let has_started = self.staged.borrow().is_none() && !self.has_ended();
-        if grants.is_none() || grants == self.grants.get() || !has_started {
+        let grants = (client.setup().login.as_ref()).map(|it| hash_of(&[&it.identity]));
+        let has_started = self.has_started() && !self.has_ended();
+        if grants.is_none() || grants == self.state().grants || !has_started {
             return;
         }
-        if !self.is_answered() && client.has_relay_link() && self.grants.get().is_some() {
+        if !self.is_answered() && client.has_relay_link() && self.state().grants.is_some() {
             return;
         }
-        if self.grants.replace(grants).is_some() {
-            self.listing.outdate();
+        if std::mem::replace(&mut self.state_mut().grants, grants).is_some() {
+            self.state_mut().listing.outdate();
             if !client.has_relay_link() {
                 let prefix = self.prefix.as_str().into();
                 client.update(|core| core.call(Call::ForgetRights(prefix)));

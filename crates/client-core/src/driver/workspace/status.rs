@@ -54,7 +54,7 @@ impl<S: Shell> Driver<S> {
             covers(&it.name) && it.is_stored() && it.unsaved(Level::Local) > 0
         };
         self.shell().write_failure().is_none()
-            && (self.batches.is_busy(&covers, false)
+            && (self.batches.borrow().is_busy(&covers, false)
                 || self.documents.borrow().values().any(is_storing))
     }
 
@@ -66,7 +66,7 @@ impl<S: Shell> Driver<S> {
             covers(&it.name) && it.is_stored() && !progress.local.includes(&progress.to_upload)
         };
         !self.unsent(prefix).is_empty()
-            || self.batches.is_busy(&covers, true)
+            || self.batches.borrow().is_busy(&covers, true)
             || self.documents.borrow().values().any(is_unstored)
     }
 
@@ -88,7 +88,7 @@ impl<S: Shell> Driver<S> {
         names.append(&mut self.with_new_edits(prefix));
         let core = self.core();
         let is_new = |name: &DocumentName| core.covers(prefix, name) && !core.is_in_outbox(name);
-        let edited = self.batches.edited().into_iter();
+        let edited = self.batches.borrow().edited().into_iter();
         names.extend(edited.filter(|it| self.options.settings.has_relay && is_new(it)));
         names
     }
@@ -97,7 +97,7 @@ impl<S: Shell> Driver<S> {
     pub(super) fn hides_copies(&self, prefix: &str) -> bool {
         let is_unread =
             |it: &Rc<S::Content>| self.core().covers(prefix, &it.name) && it.is_unread();
-        self.storage.hides_unsent.get()
+        self.core().storage.hides_unsent
             || self.core().has_comparison_failed()
             || self.documents.borrow().values().any(is_unread)
     }
@@ -122,9 +122,10 @@ impl<S: Shell> Driver<S> {
             outcome =
                 (nested.iter()).fold(core.outcome(prefix), |all, it| all.and(core.outcome(it)));
             let has_work = backlog.has_transfers
-                || self.revocations.is_running.get()
+                || self.core().revocations.is_running
                 || self
                     .batches
+                    .borrow()
                     .is_busy(&|name| core.covers(prefix, name), true)
                 || !self.with_new_edits(prefix).is_empty();
             if has_work || state != State::Online || liveness == Liveness::Stale {

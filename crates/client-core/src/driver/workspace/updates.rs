@@ -29,7 +29,7 @@ impl<S: Shell> Workspace<S> {
             // The transaction must find the writes of a document that has just closed.
             client.commit_now();
         }
-        (names, client.setup.borrow().owner())
+        (names, client.setup().owner())
     }
 
     fn can_update(&self) -> bool {
@@ -51,7 +51,7 @@ impl<S: Shell> Workspace<S> {
         // The workspace also knows of changes that wait in memory or in a guest copy.
         let is_whole = (client.node().workspace_entry(&self.prefix, name))
             .is_some_and(|it| it.is_stored() && it.digest() == doc.version().digest());
-        let is_own = *owner == client.setup.borrow().owner();
+        let is_own = *owner == client.setup().owner();
         if !(is_closed && is_whole && is_own && self.can_update()) {
             return None;
         }

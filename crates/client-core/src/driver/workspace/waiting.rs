@@ -78,8 +78,7 @@ impl<S: Shell> Workspace<S> {
     /// Waits until everything that exists now is downloaded, uploaded and indexed, or cannot be. It stays pending while offline.
     /// It fails if a commit was set aside meanwhile.
     pub async fn synced(self: &Rc<Self>) -> Result<SyncState<S::Error>, S::Error> {
-        let waiters = &self.indexing.waiters;
-        waiters.set(waiters.get() + 1);
+        self.state_mut().indexing.waiters += 1;
         // The relay delays the news of changes, and sends it before it answers.
         let (probe, set_aside) = (self.client.ask_relays(), self.client.set_aside_count());
         self.hurry();
@@ -95,7 +94,7 @@ impl<S: Shell> Workspace<S> {
             client.release();
         }
         let result = self.wait_until_synced(probe).await;
-        waiters.set(waiters.get() - 1);
+        self.state_mut().indexing.waiters -= 1;
         let covers = |name: &DocumentName| self.client.core().covers(&self.prefix, name);
         self.client.check_set_aside(set_aside, &covers).and(result)
     }
@@ -104,14 +103,14 @@ impl<S: Shell> Workspace<S> {
         self: &Rc<Self>,
         probe: u64,
     ) -> Result<SyncState<S::Error>, S::Error> {
-        let (mut wait, failures) = (SyncWait::default(), self.indexing.failures.borrow().0);
+        let (mut wait, failures) = (SyncWait::default(), self.state().failures.0);
         let mut has_stored_caches = false;
         loop {
             let woken = self.progress.next();
             if self.has_ended() {
                 return Err(Error::WorkspaceClosed.into());
             }
-            match self.indexing.failures.borrow().clone() {
+            match self.state().failures.clone() {
                 (count, Some(failure)) if count > failures => return Err(failure),
                 _ => {}
             }
@@ -155,7 +154,7 @@ impl<S: Shell> Workspace<S> {
         }
         let updates = wait.targets.as_ref()?.updates?;
         // The update that was running at that time may have missed some.
-        let is_indexed = self.indexing.updates.get() > updates + 1 || !self.is_indexing();
+        let is_indexed = self.state().indexing.updates > updates + 1 || !self.is_indexing();
         let has_ended = wait.checks > GRACE_CHECKS && is_indexed && !self.index.has_transfers();
         has_ended.then(|| self.result_of_wait())
     }
@@ -174,7 +173,7 @@ impl<S: Shell> Workspace<S> {
         (targets.uploads)
             .retain_mut(|it| unsent.contains(&it.name) && self.awaits_upload(it, places));
         if targets.downloads.is_empty() && targets.uploads.is_empty() && targets.updates.is_none() {
-            (targets.updates, wait.checks) = (Some(self.indexing.updates.get()), 1);
+            (targets.updates, wait.checks) = (Some(self.state().indexing.updates), 1);
             self.client.store_acks();
         }
     }

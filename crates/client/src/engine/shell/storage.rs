@@ -175,7 +175,7 @@ impl io::Storage for Shell {
     fn store_record(&self, _: Owner, record: Record<'_>) {
         match record {
             Record::Comparison(state) => self.cache.borrow_mut().comparison = Some(state),
-            Record::Related(_) => self.has_moved.set(self.setup.borrow().new_relay),
+            Record::Related(_) => self.has_moved.set(self.setup().new_relay),
             Record::Refused(name, id, entry) => {
                 (self.cache.borrow_mut()).set_refused(name, id, entry.map(<[u8]>::to_vec));
             }

@@ -81,7 +81,7 @@ impl Shell {
             }
             client.suspend();
             for document in client.documents() {
-                if document.persistent.get() && document.unsaved(Level::Local) > 0 {
+                if document.is_persistent() && document.unsaved(Level::Local) > 0 {
                     client.notify(TabNotice::Stored(document.name.clone()));
                 }
             }

@@ -108,7 +108,7 @@ impl Content {
     }
 
     pub(super) fn user(&self) -> User {
-        self.client.user_of(&self.owner.borrow())
+        self.client.user_of(&self.owner())
     }
 
     /// Queues or removes the snapshot from before an expiry, before the document merges a delta.

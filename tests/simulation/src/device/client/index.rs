@@ -190,10 +190,10 @@ fn write(
 /// Returns whether that has succeeded.
 async fn store_listing(workspace: &Workspace<Client>) -> bool {
     // The Rust client's workspace has no user, but the folders of all users share one drive here.
-    let owner = workspace.client.user_of(&workspace.user.borrow()).owner();
-    let user = workspace.user.replace(owner.map(Into::into));
+    let owner = workspace.client.user_of(&workspace.user()).owner();
+    let user = workspace.replace_user(owner.map(Into::into));
     let changes = listing::changes(workspace);
-    workspace.user.replace(user);
+    workspace.replace_user(user);
     for changes in changes {
         let Some(written) = write(workspace, changes) else {
             return false;

@@ -31,7 +31,7 @@ impl CallOrder {
     pub(in crate::device) fn before_effect(&self, call: u64, document: &Content) {
         let mut effects = self.effects.borrow_mut();
         let (last, version) = effects.entry(document.name.clone()).or_default();
-        let is_behind = document.persistent.get() && !document.version().includes(version);
+        let is_behind = document.is_persistent() && !document.version().includes(version);
         if std::mem::replace(last, call) > call || is_behind {
             let effect = Effect::OutOfOrder(document.name.clone());
             document.client.host().effects.push(effect);
@@ -43,7 +43,7 @@ impl CallOrder {
         let mut effects = self.effects.borrow_mut();
         if let Some((_, version)) = effects
             .get_mut(&document.name)
-            .filter(|_| document.persistent.get())
+            .filter(|_| document.is_persistent())
         {
             version.clone_from(&document.version());
         }

@@ -25,7 +25,7 @@ const AGAIN_MS: u64 = 30_000;
 impl Content {
     /// Returns the store, if the document has a copy in it.
     pub(super) fn own_store(&self) -> Option<Rc<Store>> {
-        self.client.store().filter(|_| self.persistent.get())
+        self.client.store().filter(|_| self.is_persistent())
     }
 
     pub(super) fn queue(&self, change: impl FnOnce(&mut CopyChanges)) {
@@ -75,7 +75,7 @@ impl Content {
         let mut known = self.known.borrow_mut();
         known.damaged.retain(|it| !loaded.merged.contains_key(it));
         known.records.append(&mut loaded.merged);
-        if !self.persistent.get() {
+        if !self.is_persistent() {
             known.damaged = loaded.damaged;
         }
     }

@@ -44,12 +44,12 @@ impl Client {
     }
 
     pub(in crate::device) fn user(&self) -> User {
-        self.user_of(&self.setup.borrow().owner())
+        self.user_of(&self.setup().owner())
     }
 
     /// Returns the current owner in the storage, and the destination of their changes.
     pub(in crate::device) fn account(&self) -> (Option<&'static str>, Destination) {
-        (self.user().owner(), self.setup.borrow().destination())
+        (self.user().owner(), self.setup().destination())
     }
 
     pub(super) fn copy_id(&self, owner: &Owner, name: &DocumentName) -> CopyId {
@@ -377,7 +377,7 @@ impl io::Storage for Client {
             self.exchange_key_history(&store.read(Freshness::Latest, queries::key_history).await?);
         }
         let owner = self.user_of(&user).owner();
-        let relays = self.setup.borrow().relays.clone();
+        let relays = self.setup().relays.clone();
         (self.query(|view| listing::read(view, owner, prefix, &relays))).await
     }
 

@@ -15,7 +15,7 @@ pub enum Follow {
     All,
 }
 
-/// The settings of a [`Driver`](super::Driver).
+/// The settings of a client.
 #[derive(Clone, Copy, Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Options {
@@ -23,7 +23,7 @@ pub struct Options {
     pub settings: Settings,
     /// See [`Follow`].
     pub follow: Follow,
-    /// Whether the shell calls [`Driver::advance`](super::Driver::advance) once for many events.
+    /// Whether the shell advances the client once for many events.
     pub works_in_turns: bool,
     /// Whether documents stay usable while storage fails. They then open in memory, and their changes are sent unstored.
     pub outlives_storage: bool,
@@ -75,7 +75,7 @@ impl Options {
         write_retry_max: Duration::from_secs(2),
     };
 
-    pub(super) fn has_outbox(&self) -> bool {
+    pub(crate) fn has_outbox(&self) -> bool {
         self.follow == Follow::Never
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use driftwood_sync::Time;
 
-use super::Restart;
 use crate::account::{Destination, Owner};
 
 /// A token and its unverified claims.
@@ -36,6 +35,14 @@ impl Login {
     }
 }
 
+/// The start of a client that only uploads the outbox.
+#[derive(Clone, Copy, Debug)]
+pub struct Restart {
+    /// The time from the end of the previous client.
+    pub delay: Duration,
+    pub(crate) has_unsent_files: bool,
+}
+
 /// A client's storage location, relays and login.
 #[derive(Clone, Debug, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
@@ -53,7 +60,7 @@ pub struct Setup {
     /// Whether the first call of that function is still running. The client does not connect meanwhile.
     pub awaits_login: bool,
     /// Whether a guest's client passes to a user only once a relay has accepted that user's token. A server sets it, and
-    /// [verifies](super::Driver::verify) the token of a new client itself.
+    /// verifies the token of a new client itself.
     pub verifies_logins: bool,
     /// Whether the client began without a user, and has received one since.
     pub was_guest: bool,
@@ -101,16 +108,41 @@ impl Setup {
         }
     }
 
+    /// Returns the origin of a copy that has synced with this client's relays.
+    pub(crate) fn origin(&self) -> Destination {
+        Destination {
+            grants: String::new(),
+            ..self.destination()
+        }
+    }
+
+    /// Returns whether two clients have one outbox and one offline switch. They may differ in their grants.
+    pub fn is_same_account(&self, other: &Self) -> bool {
+        (&self.database, self.memory, &self.scope) == (&other.database, other.memory, &other.scope)
+            && self.relays == other.relays
+            && self.owner() == other.owner()
+    }
+
+    /// Returns whether a token that may come from a caller selects the copies.
+    pub(crate) fn serves_caller(&self) -> bool {
+        self.verifies_logins && !self.relays.is_empty() && self.owner().is_some()
+    }
+
+    /// Returns whether the client lists, adopts and uploads the guest's copies.
+    pub fn takes_guest_copies(&self) -> bool {
+        self.was_guest || !self.serves_caller()
+    }
+
     /// Returns whether unsent changes are this client's to upload. A namespace belongs to one account, so its changes count
     /// before the first token names that account.
-    pub(super) fn uploads(&self, changes: &Destination) -> bool {
+    pub(crate) fn uploads(&self, changes: &Destination) -> bool {
         let connection = self.destination();
         let is_own = self.owns(changes) || self.lacks_login();
         is_own && changes.shares_relay_with(&connection)
     }
 
     /// Returns whether changes are those of this client's user, or of a guest whose copies it takes.
-    pub(super) fn owns(&self, changes: &Destination) -> bool {
+    pub(crate) fn owns(&self, changes: &Destination) -> bool {
         if changes.user.is_empty() {
             self.takes_guest_copies()
         } else {
@@ -119,7 +151,7 @@ impl Setup {
     }
 
     /// Returns whether changes were made under other grants. Version 0.1.1 recorded only the first line of the identity.
-    pub(super) fn has_other_grants(&self, changes: &Destination) -> bool {
+    pub(crate) fn has_other_grants(&self, changes: &Destination) -> bool {
         let first_line = self.identity().lines().next().unwrap_or_default();
         changes.has_other_grants(&self.destination())
             && changes.grants != fingerprint(&[first_line])
