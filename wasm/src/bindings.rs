@@ -20,6 +20,7 @@ pub(crate) mod refused;
 pub(crate) mod set;
 pub(crate) mod snapshot;
 pub(crate) mod text;
+pub(crate) mod transfers;
 pub(crate) mod tree;
 pub(crate) mod undo;
 pub(crate) mod verification;

@@ -20,7 +20,7 @@ mod tests;
 
 use talc::wasm::{WasmDynamicTalc, new_wasm_dynamic_allocator};
 
-pub use bindings::attachments::{RawQueue, poll_pause, retry_delay, retry_rule_of};
+pub use bindings::attachments::retry_rule_of;
 pub use bindings::client::{
     RawClient, check_links, on_restart, on_upload, set_adapter_opener, set_preloader,
     set_shared_socket_opener,
@@ -30,6 +30,7 @@ pub use bindings::device::{
 };
 pub use bindings::document::{RawDocument, on_panic, open_with};
 pub use bindings::refused::{on_refused, retain_client};
+pub use bindings::transfers::RawTransfers;
 pub use bindings::verification::{check_stored_login, verify_login};
 pub use bindings::workspace::{RawCall, RawWorkspace, open_workspace};
 pub use platform::error::Failure;

@@ -175,52 +175,54 @@ export class RawClient {
   update(prefixes: readonly RowKey[], change: (rows: Row[]) => Row[]): Promise<unknown>;
 }
 
-export interface QueuedFile {
-  readonly document: string;
-  readonly sha256: string;
-}
-
-export interface QueueFailure {
-  readonly error: Error & { readonly code: string };
-  /** -1 for no retry, 0 for backoff, or the milliseconds that the relay has asked for. */
-  readonly rule: number;
-}
-
-/** `number` is an `Ending` for `"ended"`, a `FileState` for `"setState"`, a `Reference` for `"setReference"`, and that of a wait for the last four kinds. */
-export type QueueCommand = readonly [
-  kind: "queued" | "upload" | "ended" | "report" | "readOutbox" | "check" | "setState" | "setReference" | "prefetch" | "saved" | "discarded" | "closed" | "refused",
-  document: string, sha256: string, number: number, error: unknown,
+export type TransferError = readonly [code: string, message: string];
+/** See `src/bindings/transfers/messages.rs`. The numbers of a request or of work are a size, an offset and a timeout in milliseconds. */
+export type TransferCommand = readonly [kind: string, ticket: number, document: string, sha256: string, value: unknown, ...numbers: number[]];
+/** An error has a code, a message and a result of {@link retryRuleOf}. */
+export type TransferAnswer = readonly [
+  kind: "done" | "flag" | "file" | "files" | "part" | "length" | "range" | "listing" | "limits" | "status" | "outbox" | "error",
+  ...values: unknown[],
 ];
-export type Summary = readonly [unsent: number, unreplicated: number, sentBytes: number, totalBytes: number];
+export interface TransferTask {
+  readonly kind: "download" | "fetch" | "list" | "evict" | "sizeLimit";
+  readonly document: string;
+  readonly sha256?: string;
+  readonly size?: number;
+  readonly wait?: boolean;
+  readonly files?: readonly unknown[];
+}
+export interface FileStatus {
+  readonly isOnRelay: boolean;
+  readonly isReplicated: boolean;
+  /** The number of unsent files, and their uploaded and total bytes. */
+  readonly unsent: number;
+  readonly sent: number;
+  readonly total: number;
+  readonly isRecording: boolean;
+  readonly isUploading: boolean;
+}
 
 /** The documents with unsent files; whether all transfers have ended, or else why one has failed; and the documents with a refused file. */
-export type FilesOutcome = readonly [unsent: string[], isSyncedOrError: boolean | Error, refusals: (readonly [document: string, error: QueueFailure["error"]])[]];
+export type FilesOutcome = readonly [unsent: string[], isSyncedOrError: boolean | TransferError, refusals: (readonly [document: string, error: TransferError])[]];
 
-/** See `src/bindings/attachments.rs`. */
-export class RawQueue {
-  poll(nowMs: number): QueueCommand[];
-  nextDeadline(): number;
-  setReachable(isReachable: boolean): void;
-  retryAll(): void;
-  outboxRead(entries: readonly (QueuedFile & { hasOtherGrants: boolean })[], retries: boolean): void;
-  setFiles(document: string, files: readonly { sha256: string; size: number; state: string; isWanted?: boolean; reference?: string | undefined }[]): void;
+/** See `src/bindings/transfers.rs`. */
+export class RawTransfers {
+  constructor(client: RawClient);
+  advance(nowMs: number): [commands: TransferCommand[], deadline: number, isBusy: boolean];
+  complete(ticket: number, answer: TransferAnswer): void;
+  recorded(document: string, answer: TransferAnswer): void;
+  reportToAll(event: "retry" | "retryPrefetches" | "rescan" | "observe" | "lost"): void;
+  report(event: "open" | "close" | "reload" | "prefetch" | "late" | "references", document: string, data: readonly unknown[]): void;
   review(document: RawDocument): [sha256: string, size: number][];
-  prefetch(document: string): void;
-  prefetched(document: string, result: QueueFailure | undefined): void;
-  retryPrefetches(): void;
+  start(task: TransferTask): number;
+  cancel(ticket: number): void;
+  wait(document: string, level: 0 | 1 | 2): number | undefined | TransferError;
+  status(document: string): FileStatus;
+  isScanning(): boolean;
   outcome(workspace: RawWorkspace): FilesOutcome;
-  setChanges(document: string, isOnline: boolean, areReplicated: boolean): void;
-  close(document: string): void;
-  progressed(file: QueuedFile, sent: number): void;
-  attempted(nowMs: number, file: QueuedFile, result: boolean | QueueFailure): void;
-  checked(nowMs: number, file: QueuedFile, result: { stored: boolean; replicated: boolean } | QueueFailure): void;
-  wait(document: string, needsReplication: boolean): number | undefined;
-  summary(document: string): Summary;
 }
 
 export function retryRuleOf(status: number, retryAfterSeconds: number): number;
-export function retryDelay(rule: number, failures: number): number;
-export function pollPause(): number;
 
 export type RawStatus = Omit<Status, "evictable">;
 

@@ -93,6 +93,11 @@ export class Endpoint {
     this.base = apiUrl(url, service.name);
   }
 
+  /** Makes later calls try the other relays first. */
+  tryLast(): void {
+    unresponsive.add(this.url);
+  }
+
   async call<T>({
     path = "",
     query,

@@ -20,7 +20,7 @@ use driftwood_sync::DocumentName;
 
 pub use self::queue::Queue;
 pub use self::references::{
-    References, Written, hides_removed_files, key_secret, keyed_references, reference_key,
+    Content, References, Written, hides_removed_files, key_secret, keyed_references, reference_key,
     references, sealed_references,
 };
 pub use self::retry::Retry;

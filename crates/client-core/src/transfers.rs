@@ -2,12 +2,12 @@
 //!
 //! A shell reports events to [`Transfers`], calls [`Transfers::advance`], and executes the commands from [`Transfers::poll`].
 //! Requests and work on a file's content are commands, whose results come back through [`Transfers::complete`].
-//! The small [`Records`] of the files are read and written at once. A file's state therefore never changes between a decision
-//! and its record, and the file of a copied reference is queued before the shell stores that edit.
+//! The stored state of each file is read and changed through a [`Record`], which a shell may answer at once or later.
 
 mod download;
 mod io;
 mod machine;
+mod records;
 mod upload;
 
 use std::sync::Arc;
@@ -15,10 +15,9 @@ use std::time::Duration;
 
 use driftwood_sync::{DocumentName, Level, Time};
 
-pub use self::machine::Transfers;
-use crate::attachments::{
-    FileId, FileState, OutboxEntry, Reference, References, Retry, StoredFile,
-};
+pub use self::machine::{Documents, Transfers};
+pub use self::records::{Change, Record, Recorded, Records};
+use crate::attachments::{Ending, FileId, References, Retry, StoredFile};
 use crate::code;
 
 /// How long a prefetch waits for files that the relay lacks. A long poll that has begun by then may add 20 seconds.
@@ -39,42 +38,6 @@ pub trait TransferError: Clone + Send + Sync + 'static {
     fn retry(&self) -> Retry;
 }
 
-/// The stored states of a user's files. A change is durable when its method returns, and skips a file that was deleted.
-#[allow(
-    clippy::missing_errors_doc,
-    reason = "each method fails if storage does"
-)]
-pub trait Records<E> {
-    /// Lists the complete and the wanted files of a document.
-    fn files(&self, document: &DocumentName) -> Result<Vec<StoredFile>, E>;
-    /// Adds the unsent files of all documents to `found`, also those that precede a failure.
-    fn outbox(&self, found: &mut Vec<OutboxEntry>) -> Result<(), E>;
-    /// Returns the size of a file that the relay is to copy from another document.
-    fn wanted(&self, file: &FileId) -> Result<Option<u64>, E>;
-    /// Changes the record of one file.
-    fn change(&mut self, file: &FileId, change: Change) -> Result<(), E>;
-    /// Settles a file if its reference was removed, and returns whether it did.
-    fn abandon_if_removed(&mut self, file: &FileId) -> Result<bool, E>;
-    /// Makes a document's files with these hashes unsent, except for removed ones. Returns whether it has any.
-    fn requeue(&mut self, document: &DocumentName, hashes: &[Arc<str>]) -> Result<bool, E>;
-    /// Makes all files unsent, except for removed ones and those of the documents that `skips` selects.
-    fn requeue_all(&mut self, skips: &dyn Fn(&DocumentName) -> bool) -> Result<(), E>;
-}
-
-/// A change to the record of a file.
-#[derive(Clone, Copy, Debug)]
-pub enum Change {
-    /// Sets how far the file is saved.
-    State(FileState),
-    /// Sets whether the document refers to it. A file whose reference returns becomes unsent.
-    Reference(Reference),
-    /// Makes the file of an added reference, which has this size, unsent. If its document lacks it, the content comes from another
-    /// one on this device. Without such a document, the file is wanted.
-    Carry(u64),
-    /// Records that the relay was asked to copy a wanted file.
-    EndWant,
-}
-
 /// The state of the sync connection, whose relay and token the requests share.
 #[derive(Clone, Debug)]
 pub enum Link<E> {
@@ -92,7 +55,7 @@ pub enum Link<E> {
 
 /// Identifies a command that awaits its result, or a [`Task`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ticket(u64);
+pub struct Ticket(pub u64);
 
 /// How long a task waits for a connection and for an author's upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,10 +73,12 @@ pub enum Wait {
 pub enum Task {
     /// Makes sure that this device has an intact copy of a file of this size: `Done`.
     Download(FileId, u64, Wait),
+    /// The same, but a copy that is complete already is not verified: `Done`.
+    Fetch(FileId, u64, Wait),
     /// Lists the files that the relay has for a document, or none without a relay: `Listing`.
     List(DocumentName, Wait),
-    /// Deletes a document's unfinished downloads, and the files that the relay confirms. The others become unsent: `Done`.
-    Evict(DocumentName),
+    /// Deletes a document's unfinished downloads, and those of its files that the relay confirms. The others become unsent: `Done`.
+    Evict(DocumentName, Vec<StoredFile>),
     /// Returns the size limit for a new file, whose size may be known: `Length`.
     SizeLimit(Option<u64>),
 }
@@ -157,6 +122,10 @@ pub enum Request {
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "sizes and offsets are in bytes")]
 pub enum Work {
+    /// Describes a complete or wanted file, once no other client of the storage uploads it: `File`. That holds until [`Command::Release`].
+    Claim(FileId),
+    /// Returns whether the relay was asked to copy a file that this device still lacks: `Flag`.
+    WasWanted(FileId),
     /// Describes a complete file: `File`.
     Describe(FileId),
     /// Returns whether a complete file has its hash: `Flag`.
@@ -242,6 +211,10 @@ pub enum Command<E> {
     Work(Ticket, Work),
     /// The result of a request is no longer needed.
     Abort(Ticket),
+    /// An attempt to upload a file has ended, and with it any [`Work::Claim`].
+    Release(FileId),
+    /// An upload has left the queue.
+    Ended(FileId, Ending),
     /// Call [`Transfers::references_read`] with the references in a stored document, or with none if its files are no longer kept.
     ReadReferences(DocumentName),
     /// A download has this many bytes.
@@ -254,6 +227,8 @@ pub enum Command<E> {
     Changed(DocumentName),
     /// Tell the app what has become of a file.
     Report(FileId, E),
+    /// Tell the app that the file of a copied reference cannot be queued. No wait fails for that.
+    Warn(FileId, E),
     /// Tell the app that the files of a document, or the outbox for `None`, cannot be listed.
     Unreadable(Option<DocumentName>, E),
 }

@@ -78,6 +78,14 @@ impl Device {
         }
     }
 
+    /// Lets the app await the records of a document's files, as `saved("local")` does.
+    pub(crate) fn await_file_records(&mut self, name: &DocumentName) {
+        if let Some(process) = &mut self.process {
+            process.files.await_records(&mut self.host, name);
+        }
+        self.drive_files();
+    }
+
     /// Attaches a file with this letter to an open document. Returns whether it was stored.
     pub(crate) fn attach(&mut self, name: &DocumentName, letter: char) -> bool {
         let content = content::file(letter);
@@ -104,7 +112,7 @@ impl Device {
         self.process = Some(Process {
             shell,
             dialler,
-            files: Files::default(),
+            files: Files::new(host),
         });
     }
 
@@ -208,7 +216,7 @@ impl Device {
         if was_guest {
             return process.shell.sign_in(host);
         }
-        process.files = Files::default();
+        process.files = Files::new(host);
         host.user = host.user.other();
         if !process.shell.switch_user(host) {
             process.shell.commit_before_exit(host);

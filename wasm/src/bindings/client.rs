@@ -1,5 +1,4 @@
-//! Gives TypeScript access to a client's storage and login. Attachments are built on this, in `ts/attachments/`, so
-//! that apps without attachments do not download the code that hashes, stores and transfers them.
+//! Gives TypeScript access to a client's storage and login. `ts/attachments/` stores files through it.
 
 use std::rc::{Rc, Weak};
 
@@ -96,6 +95,17 @@ struct ClientInfo<'a> {
     adapter: bool,
 }
 
+/// Returns the connection's state for HTTP requests. One would be refused without the token, and must not take files to a relay that is
+/// being probed.
+pub(super) fn request_state(client: &Client) -> State {
+    match client.connectivity().0 {
+        State::Connecting if client.setup().awaits_login || client.probes_relays() => {
+            State::Offline
+        }
+        state => state,
+    }
+}
+
 /// Finds or starts a client, and applies the encryption options to it. The caller must release it.
 pub(super) async fn configured_client(selection: Selection) -> Result<Rc<Client>, Failure> {
     let configure = selection.configure.clone();
@@ -116,6 +126,10 @@ impl RawClient {
     pub(super) fn of(client: &Client) -> JsValue {
         let create = || Self(client.weak()).into();
         client.js_handle.get_or_init(create).clone()
+    }
+
+    pub(super) fn weak(&self) -> Weak<Client> {
+        self.0.clone()
     }
 
     pub(super) fn running(&self) -> Option<Rc<Client>> {
@@ -174,11 +188,7 @@ impl RawClient {
             token: setup.login.as_ref().map(|login| &*login.token),
             user: setup.user(),
             guests: setup.takes_guest_copies(),
-            // An HTTP request would be refused without the token, and must not take files to a relay that is being probed.
-            state: status::name_of(match client.connectivity().0 {
-                State::Connecting if setup.awaits_login || client.probes_relays() => State::Offline,
-                state => state,
-            }),
+            state: status::name_of(request_state(&client)),
             stored: !setup.memory && has_backend(&setup),
             adapter: has_adapter(&setup),
         })

@@ -1,26 +1,20 @@
 /** The attachments of one open document. */
 import { referenceKey, secretOf } from "../attachment-keys.js";
 import { checkedFunction, checkOptions } from "../check.js";
+import type { ClientInfo, TransferTask } from "../core.js";
 import { DriftwoodError } from "../error.js";
 import { guarded } from "../load.js";
 import type { Session } from "../session.js";
 import type { AttachmentOptions, AttachmentRef, Level } from "../types.js";
-import { Downloader } from "./downloader.js";
+
 import { hashOf, readerOf, type ReadRange } from "./hash.js";
 import { isReachable } from "./http.js";
-import { Link } from "./link.js";
+import { Machine, type TaskOptions } from "./machine.js";
 import { inertType } from "./media-type.js";
 import { MemoryTable } from "./memory-table.js";
+import { destinationOf } from "./records.js";
 import { fileCipher, type FileContent, plainFileError, SEALED_FORMAT } from "./sealing.js";
-import {
-  AttachmentStore,
-  type FileId,
-  isComplete,
-  isCopyRecord,
-  isUnsent,
-  PART_BYTES,
-  type StoredFile,
-} from "./store.js";
+import { AttachmentStore, type FileId, isComplete, isUnsent, PART_BYTES } from "./store.js";
 import type { Owner } from "./table.js";
 import { finishCopies, SaveTracker } from "./tracker.js";
 import { type Uploader, uploaderOf } from "./uploader.js";
@@ -39,9 +33,10 @@ export class DocumentAttachments {
   readonly loaded: Promise<void>;
   readonly #uploader: Uploader;
   readonly #store: AttachmentStore;
-  readonly #link: Link;
+
   readonly #tracker: SaveTracker;
-  readonly #downloader: Downloader;
+  /** The transfers of the downloads that cannot be stored. */
+  readonly #inMemory = new Set<Machine>();
   readonly #attaching = new Set<Promise<unknown>>();
   #knownOwner: Owner;
   #isDestroyed = false;
@@ -56,8 +51,7 @@ export class DocumentAttachments {
       () => this.#owner(),
       () => session.closed,
     );
-    this.#link = new Link(client, session, name);
-    this.#downloader = new Downloader(this.#store, this.#link);
+
     this.#tracker = new SaveTracker(
       host,
       new AttachmentStore(
@@ -66,10 +60,9 @@ export class DocumentAttachments {
         () => this.#owner(),
         () => this.#isDestroyed,
       ),
+      this.#store,
       this.#uploader,
-      this.#link,
     );
-    this.#uploader.observe(name, this.#tracker);
     this.loaded = this.#tracker.load();
   }
 
@@ -88,7 +81,7 @@ export class DocumentAttachments {
     const [id, options] = [checkedRef(ref), checkedOptions(given)];
     const type = inertType(ref.type);
     const key = secretOf(ref);
-    this.#link.checkOpen();
+    this.#checkOpen();
     if (key !== undefined) {
       const cipher = fileCipher();
       return cipher.open(this.#contentOf(await this.#storedBlob(id, "", options), options.signal), key, type);
@@ -106,25 +99,44 @@ export class DocumentAttachments {
   }
 
   async #storedBlob(id: FileId, type: string, options: AttachmentOptions): Promise<Blob> {
+    const { client, machine } = this.#uploader;
+    let content: Blob | undefined;
+    const task = { ...this.#task("download", options), ...id };
+    const hooks: TaskOptions = {
+      signal: options.signal,
+      onProgress: (received) => options.onProgress?.({ received, total: id.size }),
+      onVerified: (verified) => (content = verified),
+    };
     try {
-      return await this.#downloader.blob(id, type, options);
+      await machine.run(task, hooks);
     } catch (error) {
-      const { relays } = this.#link.checkOpen();
+      const { relays } = this.#checkOpen();
       if (!(error instanceof DriftwoodError && error.code.startsWith("STORAGE_")) || relays.length === 0) throw error;
       // The file can be displayed even if it cannot be stored.
-      return new Downloader(new AttachmentStore(new MemoryTable(), this.host.name, () => undefined), this.#link).blob(
-        id,
-        type,
-        options,
-      );
+      const store = new AttachmentStore(new MemoryTable(), this.host.name, () => undefined);
+      const inMemory = new Machine(client, { storeOf: () => store });
+      this.#inMemory.add(inMemory);
+      await inMemory.run(task, hooks).finally(() => this.#inMemory.delete(inMemory));
     }
+    return new Blob([content!], { type });
+  }
+
+  #task(kind: TransferTask["kind"], { wait = true }: AttachmentOptions = {}): TransferTask {
+    this.#checkOpen();
+    return { kind, document: this.host.name, wait };
+  }
+
+  #checkOpen(): ClientInfo {
+    const info = this.host.session.closed ? undefined : this.#uploader.client.info();
+    if (info === undefined) throw new DriftwoodError("CLOSED", "the document was closed");
+    return info;
   }
 
   async prefetch(refs: Iterable<AttachmentRef> | undefined, given?: AttachmentOptions): Promise<void> {
-    const [link, options] = [this.#link, checkedOptions(given)];
+    const options = checkedOptions(given);
     if (refs !== undefined && !(Symbol.iterator in Object(refs)))
       throw new DriftwoodError("INVALID_ARGUMENT", "refs must be an array of attachment references");
-    if (link.checkOpen().state === "local" && refs === undefined) return;
+    if (this.#checkOpen().state === "local" && refs === undefined) return;
     const files = (refs === undefined ? await this.#allFiles(options) : this.#transferable([...refs])).map(checkedRef);
     const total = files.reduce((sum, { size }) => sum + size, 0);
     let received = 0;
@@ -135,7 +147,8 @@ export class DocumentAttachments {
           if (to !== counted) options.onProgress?.({ received: (received += to - counted), total });
           counted = to;
         };
-        await this.#downloader.fetch(file, { ...options, onProgress: (progress) => advance(progress.received) });
+        const task = { ...this.#task("fetch", options), ...file };
+        await this.#uploader.machine.run(task, { signal: options.signal, onProgress: advance });
         advance(file.size);
       }),
     );
@@ -155,7 +168,10 @@ export class DocumentAttachments {
    * `wait: true`, and otherwise reported.
    */
   async #allFiles(options: AttachmentOptions): Promise<FileId[]> {
-    const listed = await this.#link.retry(() => this.#link.request((relay) => relay.list()), options);
+    const pairs = await this.#uploader.machine.run<[string, number][]>(this.#task("list", options), {
+      signal: options.signal,
+    });
+    const listed = pairs.map(([sha256, size]) => ({ sha256, size }));
     const hashes = new Set(listed.map(({ sha256 }) => sha256));
     const referenced = this.host.session
       .demand((raw) => raw.references())
@@ -175,37 +191,25 @@ export class DocumentAttachments {
   }
 
   async evict(): Promise<void> {
-    this.#link.checkOpen();
-    const isAtStake = (file: StoredFile): boolean => isComplete(file) && file.reference !== "removed";
-    const held = [...(await this.#store.files())].filter(([, file]) => isAtStake(file) && !isUnsent(file));
-    const confirmed = held.length > 0 ? await this.#confirmed(held.map(([sha256]) => sha256)) : undefined;
-    for (const [sha256] of held) if (confirmed?.has(sha256) === false) await this.#tracker.enqueue(sha256);
+    const [{ name }, { machine, workspaces }] = [this.host, this.#uploader];
+    this.#checkOpen();
     await finishCopies();
-    await this.#store.delete(
-      (file, sha256) => !isUnsent(file) && !isCopyRecord(file) && (!isAtStake(file) || confirmed?.has(sha256) === true),
-    );
-    await this.#tracker.refresh();
-    for (const workspace of this.#uploader.workspaces) workspace.copyChanged(this.host.name);
-  }
-
-  /** The hashes of the files that may be evicted, or `undefined` while offline. */
-  async #confirmed(held: string[]): Promise<Set<string> | undefined> {
-    try {
-      return new Set((await this.#link.request((relay) => relay.list())).map(({ sha256 }) => sha256));
-    } catch (error) {
-      // A purged document accepts no upload, so its files are of no use to a relay.
-      if ((error as DriftwoodError).code === "PURGED") return new Set(held);
-      if (this.#link.checkOpen().state === "online") throw error;
-      return undefined;
-    }
+    const held = [...(await this.#store.files())].filter(([, file]) => isComplete(file));
+    const files = held.map(([sha256, file]) => ({ ...file, sha256 }));
+    await machine.run({ ...this.#task("evict"), files }).catch((error: unknown) => {
+      // An attempt to connect may still be running.
+      if ((error as DriftwoodError).code !== "TRANSFER_FAILED" || this.#checkOpen().state === "online") throw error;
+    });
+    await this.#uploader.reload(name);
+    for (const workspace of workspaces) workspace.copyChanged(name);
   }
 
   async discard(ref: AttachmentRef): Promise<void> {
     const { sha256 } = checkedRef(ref);
-    this.#link.checkOpen();
+    this.#checkOpen();
     await finishCopies();
     await this.#store.delete((_, other) => other === sha256);
-    await this.#tracker.refresh();
+    await this.#uploader.reload(this.host.name);
   }
 
   savedLocally(): Promise<void> | undefined {
@@ -225,7 +229,11 @@ export class DocumentAttachments {
 
   /** Reacts to a change of the document's status. */
   update(): void {
-    this.#link.update();
+    for (const machine of this.#inMemory) {
+      if (this.host.session.closed)
+        machine.endTasks(this.host.name, new DriftwoodError("CLOSED", "the document was closed"));
+      else machine.update();
+    }
     this.#tracker.update();
   }
 
@@ -234,7 +242,7 @@ export class DocumentAttachments {
     this.#isDestroyed = this.host.session.closed;
     if (this.#uploader.table instanceof MemoryTable)
       await this.#store.delete((file) => !(keepsUnsent && isUnsent(file)));
-    await this.#tracker.refresh();
+    await this.#uploader.reload(this.host.name);
   }
 
   /** The browser has deleted the database. */
@@ -244,10 +252,10 @@ export class DocumentAttachments {
 
   /** Ends downloads and `attach` calls. Uploads continue. */
   async close(): Promise<void> {
-    const { observers, table, client } = this.#uploader;
+    const { table, client } = this.#uploader;
     if (!this.#isDestroyed) this.#tracker.review(true);
     this.update();
-    if (observers.get(this.host.name) === this.#tracker) observers.delete(this.host.name);
+
     const info = guarded((raw) => raw.info(), client);
     if (this.#tracker.hasPending && !isReachable(info)) client.noteUnsentFiles();
     if (this.#attaching.size > 0) {
@@ -256,7 +264,7 @@ export class DocumentAttachments {
       await Promise.allSettled(this.#attaching);
       client.release();
     }
-    await this.#tracker.stored();
+    await this.#tracker.close();
     if (!(table instanceof MemoryTable)) return;
     await this.#store.delete((file) => !isUnsent(file) || info?.state === "local");
   }
@@ -278,17 +286,24 @@ export class DocumentAttachments {
     const key = earlierKey ?? (this.isEncrypted ? fileCipher().generateKey() : undefined);
     // The hash names the stored parts, so an encrypted file is sealed twice: for the hash, and for the copy.
     const { size, read } = key === undefined ? this.#contentOf(blob) : fileCipher().seal(this.#contentOf(blob), key);
-    await this.#uploader.checkSize(size);
+    const limit = await this.#uploader.machine.run<number>({ ...this.#task("sizeLimit"), size });
+    if (size > limit)
+      throw new DriftwoodError(
+        "LIMIT_ATTACHMENT_SIZE",
+        `the file has ${size} bytes, but the relay's limit for an attachment is ${limit}`,
+      );
     const id = { sha256: await hashOf(size, read), size };
     try {
       // The copy is repeated if another tab evicted the file meanwhile, or had downloaded a wrong part of it.
       do await this.#copy(id, read);
-      while (!((await this.#store.verify(id)) && (await this.#tracker.enqueue(id.sha256, true))));
+      while (!(
+        (await this.#store.verify(id)) && (await this.#store.enqueue(id.sha256, destinationOf(this.#checkOpen()), true))
+      ));
     } catch (error) {
       await this.#store.deletePartial(id.sha256).catch(() => undefined);
       throw error;
     }
-    this.#tracker.added(id);
+    await this.#uploader.reload(this.host.name);
     return Object.freeze({
       ...id,
       type,
@@ -300,7 +315,7 @@ export class DocumentAttachments {
   /** Reading it fails once the document is closed or the signal is aborted. */
   #contentOf(blob: Blob, signal?: AbortSignal): FileContent {
     const read: ReadRange = (start, end) => {
-      this.#link.checkOpen();
+      this.#checkOpen();
       signal?.throwIfAborted();
       return readerOf(blob)(start, end);
     };

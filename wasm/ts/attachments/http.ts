@@ -1,148 +1,107 @@
-/** The client of the relay's HTTP interface for attachments. */
+/** Makes the transfers' requests to the relays. `Request` in the client core describes each kind. */
+
+import type { TransferAnswer, TransferCommand } from "../core.js";
 import { DriftwoodError } from "../error.js";
 import {
+  type Call,
   type Connection,
   type Endpoint,
   onAnyEndpoint,
-  QUERY_TIMEOUT_MS,
   readBody,
   type Service,
   TransientError,
 } from "../relay-http.js";
-import type { FileId } from "./store.js";
 
 export { type Connection, isReachable, TransientError } from "../relay-http.js";
 
-export interface Limits {
-  readonly max_bytes: number;
-  readonly part_bytes: number;
+/** The way of one upload. All of its parts go to the relay that has begun it. */
+export interface Route {
+  readonly connection: Connection;
+  endpoint?: Endpoint;
+  /** The relay has taken a part. */
+  progressed(): void;
 }
 
-export interface RemoteStatus {
-  readonly stored: boolean;
-  readonly replicated: boolean;
-  readonly offset: number;
-}
+const KINDS: ReadonlySet<string> = new Set(["limits", "listRemote", "begin", "send", "receive", "status"]);
 
-const PART_TIMEOUT_MAX_MS = 300_000;
 /** Browsers open only six connections to a host. */
 const LONG_POLLS_MAX = 2;
-
 let longPolls = 0;
-/** The upload part from which the next timeout is derived. */
-let lastPart = { ms: 0, bytes: 0 };
-
-/** The retry rule of an error, as the attachment queue takes it. */
-export function retryRule(error: unknown): number {
-  return error instanceof TransientError ? (error.retryAfterMs ?? 0) : -1;
-}
-
-export function offlineError(): TransientError {
-  return new TransientError("OFFLINE", "the attachment cannot be transferred, because no relay is connected");
-}
-
-function unsupportedError(base: string, problem: string): DriftwoodError {
-  return new DriftwoodError("ATTACHMENTS_UNSUPPORTED", `${base} ${problem}; upgrade the relay or configure its proxy`);
-}
 
 const ATTACHMENTS: Service = {
   name: "attachments",
-  offlineError,
-  unsupportedError: (base, status) =>
-    unsupportedError(base, status === 413 ? "refuses request bodies of 1 MiB" : `answered with status ${status}`),
+  offlineError: () =>
+    new TransientError("OFFLINE", "the attachment cannot be transferred, because no relay is connected"),
+  unsupportedError: (base, status) => {
+    const problem = status === 413 ? "refuses request bodies of 1 MiB" : `answered with status ${status}`;
+    return new DriftwoodError(
+      "ATTACHMENTS_UNSUPPORTED",
+      `${base} ${problem}; upgrade the relay or configure its proxy`,
+    );
+  },
 };
 
-/** Tries `task` on each relay until it succeeds. */
-export function onAnyRelay<T>(
-  connection: Connection,
-  document: string,
-  task: (relay: RelayApi) => Promise<T>,
-): Promise<T> {
-  // A relay that is assembling the file ends the search, because another one would only receive it a second time.
-  const isFinal = (error: unknown): boolean => error instanceof TransientError && error.code === "NOT_STORED_YET";
-  return onAnyEndpoint(ATTACHMENTS, connection, document, (endpoint) => task(new RelayApi(endpoint)), isFinal);
+/** A relay that is assembling the file ends the search, because another one would only receive it a second time. */
+function isFinal(error: unknown): boolean {
+  return error instanceof TransientError && error.code === "NOT_STORED_YET";
 }
 
-/** The attachments of one document on one relay. */
-export class RelayApi {
-  constructor(private readonly endpoint: Endpoint) {}
+export function isRequest(kind: string): boolean {
+  return KINDS.has(kind);
+}
 
-  limits(timeoutMs: number = QUERY_TIMEOUT_MS): Promise<Limits> {
-    return this.endpoint.call({ timeoutMs });
-  }
-
-  async list(): Promise<FileId[]> {
-    return (await this.endpoint.call<{ attachments: FileId[] }>({ query: {} })).attachments;
-  }
-
-  /**
-   * Starts or resumes an upload. The relay checks rights, size and quota before any content is sent.
-   * With `copies`, it takes the content from another document, if the user may read one that has it.
-   */
-  async begin({ sha256, size }: FileId, copies: boolean): Promise<RemoteStatus> {
-    try {
-      return await this.endpoint.call({
-        method: "POST",
-        path: `/${sha256}`,
-        query: { size: String(size), ...(copies && { copy: "true" }) },
-      });
-    } catch (error) {
-      if ((error as DriftwoodError).code !== "FORBIDDEN") throw error;
-      // A user who may only read can still learn that no upload is needed.
-      const status = await this.endpoint
-        .call<RemoteStatus>({ path: `/${sha256}/status`, query: {} })
-        .catch(() => undefined);
-      if (!status?.stored) throw error;
-      return status;
-    }
-  }
-
-  /**
-   * `fetch` hides the progress within a part, so a stall looks like a slow link. A part therefore gets three times as long as the
-   * last one took, whether that succeeded or timed out. A smaller part does not shorten that time.
-   */
-  send({ sha256, size }: FileId, offset: number, body: Uint8Array<ArrayBuffer>): Promise<RemoteStatus> {
-    const headers = { "upload-offset": String(offset) };
-    const [start, timeoutMs] = [
-      performance.now(),
-      Math.min(Math.max(3 * lastPart.ms, QUERY_TIMEOUT_MS), PART_TIMEOUT_MAX_MS),
-    ];
-    return this.endpoint
-      .call<RemoteStatus>({
-        method: "PUT",
-        path: `/${sha256}`,
-        query: { size: String(size) },
-        headers,
-        body,
-        timeoutMs,
-      })
-      .finally(() => {
-        const ms = performance.now() - start;
-        if (ms > lastPart.ms || body.length >= lastPart.bytes) lastPart = { ms, bytes: body.length };
-      });
-  }
-
-  receive({ sha256, size }: FileId, start: number, end: number): Promise<Uint8Array<ArrayBuffer>> {
-    const parse = async (response: Response, progressed: () => void): Promise<Uint8Array<ArrayBuffer>> => {
-      if (response.status !== 206 && end - start < size)
-        throw unsupportedError(this.endpoint.base, "ignores Range headers");
-      return readBody(response, progressed);
+/** Tries each relay until one succeeds. */
+export async function request(
+  [kind, , document, sha256, value, size = 0, offset = 0, timeoutMs = 0]: TransferCommand,
+  connection: Connection,
+  route: Route | undefined,
+  signal: AbortSignal,
+): Promise<TransferAnswer> {
+  const path = `/${sha256}`;
+  const call = <T>(what: Call<T>, upload?: Route): Promise<T> => {
+    const attempt = (endpoint: Endpoint): Promise<T> => {
+      if (upload !== undefined) upload.endpoint = endpoint;
+      return endpoint.call({ ...what, signal });
     };
-    return this.endpoint.call({
-      path: `/${sha256}`,
-      query: {},
-      headers: { range: `bytes=${start}-${end - 1}` },
-      parse,
-    });
-  }
-
-  /** The file's status. If a connection can be spared, the relay holds the request until `wait` is true or 20 seconds have passed. */
-  async poll(sha256: string, wait: "stored" | "replicated"): Promise<RemoteStatus> {
-    const path = `/${sha256}/status`;
-    if (longPolls >= LONG_POLLS_MAX) return this.endpoint.call({ path, query: {} });
-    longPolls += 1;
-    return this.endpoint.call<RemoteStatus>({ path, query: { wait } }).finally(() => {
-      longPolls -= 1;
-    });
+    return onAnyEndpoint(ATTACHMENTS, upload?.connection ?? connection, document, attempt, isFinal);
+  };
+  switch (kind) {
+    case "limits":
+      return ["limits", await call({ timeoutMs })];
+    case "listRemote":
+      return ["listing", (await call<{ attachments: unknown[] }>({ query: {}, timeoutMs })).attachments];
+    case "begin": {
+      const query = { size: String(size), ...(value === true && { copy: "true" }) };
+      return ["status", await call({ method: "POST", path, query, timeoutMs }, route)];
+    }
+    case "send": {
+      const [endpoint, body] = [route!.endpoint!, value as Uint8Array<ArrayBuffer>];
+      const [query, headers] = [{ size: String(size) }, { "upload-offset": String(offset) }];
+      try {
+        const status = await endpoint.call({ method: "PUT", path, query, headers, body, timeoutMs, signal });
+        route!.progressed();
+        return ["status", status];
+      } catch (error) {
+        if (!isFinal(error)) endpoint.tryLast();
+        throw error;
+      }
+    }
+    case "receive": {
+      const parse = async (response: Response, progressed: () => void): Promise<TransferAnswer> => {
+        const isPartial = response.status === 206;
+        // A proxy that ignores the range sends the whole file.
+        const isUseless = !isPartial && Number(response.headers.get("content-length")) > size;
+        if (isUseless) await response.body?.cancel();
+        return ["range", isUseless ? new Uint8Array() : await readBody(response, progressed), isPartial];
+      };
+      // Each chunk restarts the default timeout.
+      return call({ path, query: {}, headers: { range: `bytes=${offset}-${offset + size - 1}` }, parse });
+    }
+    default: {
+      const waits = value !== undefined && longPolls < LONG_POLLS_MAX;
+      longPolls += Number(waits);
+      const status = call({ path: `${path}/status`, query: waits ? { wait: value as string } : {}, timeoutMs });
+      return ["status", await status.finally(() => (longPolls -= Number(waits)))];
+    }
   }
 }

@@ -2,6 +2,7 @@ import { attachmentHooks } from "../attachment-hooks.js";
 import { removeCopyNotes } from "./copy-notes.js";
 import { DocumentAttachments } from "./document.js";
 import { memoryTables } from "./memory-table.js";
+import { forgetCopies } from "./records.js";
 import { AttachmentStore, readOutbox } from "./store.js";
 import { finishCopies } from "./tracker.js";
 import { uploaderOf } from "./uploader.js";
@@ -11,11 +12,8 @@ import { WorkspaceAttachments } from "./workspace.js";
 export function installAttachments(): void {
   attachmentHooks.forDocument = (host) => new DocumentAttachments(host);
   attachmentHooks.upload = (client, hasLostData, late) =>
-    late ? uploaderOf(client).queueAgain(...late) : uploaderOf(client).scan(hasLostData);
-  attachmentHooks.retried = (client, document, changes) => {
-    uploaderOf(client).queueAgain(document, changes, true);
-    return uploaderOf(client).requeuing;
-  };
+    late ? uploaderOf(client).queueLate(...late) : uploaderOf(client).scan(hasLostData);
+  attachmentHooks.retried = (client, document, changes) => uploaderOf(client).queueRetried(document, changes);
   attachmentHooks.forWorkspace = (...parameters) => new WorkspaceAttachments(...parameters);
   attachmentHooks.unsent = async (setup) => {
     const outboxes = memoryTables(setup).map((table) => readOutbox(table, table.ownersVisibleTo(setup.login?.user)));
@@ -24,6 +22,7 @@ export function installAttachments(): void {
   attachmentHooks.finishCopies = finishCopies;
   attachmentHooks.remove = async (setup, document) => {
     removeCopyNotes(setup, document);
+    forgetCopies(setup.namespace, document);
     for (const table of memoryTables(setup)) {
       if (document === undefined) table.clear();
       else

@@ -183,6 +183,11 @@ export class AttachmentStore {
     return exists;
   }
 
+  /** Makes an unsent file go to this destination. */
+  redirect(sha256: string, destination: Destination): Promise<void> {
+    return this.#update(sha256, (file) => (isUnsent(file) ? this.#entry(sha256, destination) : []));
+  }
+
   /** Queues all complete files that a relay has acknowledged, and those that it was asked to copy, except removed ones. `hashes` limits that to the files which it contains. */
   enqueueAll(destination: Destination, hashes?: string): Promise<void> {
     return this.table.update([this.#key(FILES)], (rows) =>
@@ -228,9 +233,11 @@ export class AttachmentStore {
     return files.some(([, file]) => isUnsent(file));
   }
 
-  /** Queues the file of an added reference, which the relay may have freed. If the document lacks it, it is wanted. */
-  want({ sha256, size }: FileId, destination: Destination): Promise<void> {
-    return this.#update(sha256, (file) => {
+  /** Queues the file of an added reference, which the relay may have freed. If the document lacks it, it is wanted, and this returns true. */
+  async want({ sha256, size }: FileId, destination: Destination): Promise<boolean> {
+    let isWanted = false;
+    await this.#update(sha256, (file) => {
+      isWanted = !this.isClosed() && !isComplete(file);
       if (this.isClosed()) return [];
       if (isComplete(file)) return this.#queued(sha256, { ...file!, reference: "present" }, destination);
       const wanted: StoredFile = {
@@ -243,6 +250,7 @@ export class AttachmentStore {
       };
       return [[this.#key(FILES, sha256), wanted], ...this.#entry(sha256, destination)];
     });
+    return isWanted;
   }
 
   /** Records unsent files as wanted after the browser has deleted them, unless another tab has stored them again. */
@@ -305,6 +313,8 @@ export class AttachmentStore {
     return this.#update(sha256, (file) => [
       [this.#key(OUTBOX, sha256), undefined],
       ...(isComplete(file) ? [this.#withState(sha256, file!, isReplicated ? "settled" : "relay")] : []),
+      // The upload of an erased reference is cancelled in the same way.
+      ...(file?.isWanted ? [[this.#key(FILES, sha256), { ...file, isWanted: false }] satisfies Row] : []),
     ]);
   }
 
@@ -317,7 +327,7 @@ export class AttachmentStore {
   }
 
   /** The content of a complete file, or `undefined` if it is damaged. Of content that stays on disk, only the size is checked. */
-  async blob({ sha256, size }: FileId, type: string): Promise<Blob | undefined> {
+  async blob({ sha256, size }: FileId): Promise<Blob | undefined> {
     const pieces: Blob[] = [];
     let isOnDisk = false;
     for (let start = 0; start < size; start += BLOB_THRESHOLD_BYTES) {
@@ -325,15 +335,13 @@ export class AttachmentStore {
       isOnDisk ||= parts[0] instanceof Blob;
       pieces.push(new Blob(parts));
     }
-    const blob = new Blob(pieces, { type });
+    const blob = new Blob(pieces);
     return blob.size === size && (isOnDisk || (await hashOf(size, readerOf(blob))) === sha256) ? blob : undefined;
   }
 
-  damaged(sha256: string): DriftwoodError {
-    return new DriftwoodError(
-      "STORE_CORRUPT",
-      `the local copy of attachment ${sha256} is damaged; discard it and attach the file again`,
-    );
+  /** Throws once no content is added. */
+  checkOpen(): void {
+    if (this.isClosed()) throw new DriftwoodError("CLOSED", "the document was closed");
   }
 
   delete(matches: (file: StoredFile, sha256: string) => boolean): Promise<void> {

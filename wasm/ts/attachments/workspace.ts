@@ -1,13 +1,13 @@
 /** Adds the attachments of a workspace's documents to its status, and keeps them available offline on request. */
-import type { FilesOutcome, QueuedFile, QueueFailure, RawOutcome, RawWorkspace } from "../core.js";
-import { asDriftwoodError, DriftwoodError } from "../error.js";
+import type { FilesOutcome, RawOutcome, RawWorkspace } from "../core.js";
+import { DriftwoodError } from "../error.js";
 import { guardedAsync } from "../load.js";
-import { Downloader, type Requester } from "./downloader.js";
-import { onAnyRelay, retryRule } from "./http.js";
+import { errorOf } from "./machine.js";
 import { MemoryTable } from "./memory-table.js";
-import { AttachmentStore } from "./store.js";
+import { destinationOf, ownerOfClient } from "./records.js";
+import { AttachmentStore, type FileId } from "./store.js";
 import type { Owner } from "./table.js";
-import { destinationOf, ownerOfClient, type Uploader, uploaderOf, type WorkspaceObserver } from "./uploader.js";
+import { type Uploader, uploaderOf, type WorkspaceObserver } from "./uploader.js";
 
 /** What attachments need from their workspace. */
 export interface WorkspaceHost {
@@ -23,7 +23,9 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   readonly #uploader: Uploader;
   /** Whether every transfer has ended. */
   isSettled = true;
-  #refusals: FilesOutcome[2] = [];
+  #refusals: (readonly [document: string, error: DriftwoodError])[] = [];
+  /** The last outcome, as JSON. */
+  #outcome = JSON.stringify([[], true, []] satisfies FilesOutcome);
   #hasEarlierFiles = false;
   /** It outlasts the client. */
   #owner: Owner;
@@ -49,7 +51,10 @@ export class WorkspaceAttachments implements WorkspaceObserver {
       this.#hasEarlierFiles = true;
       // The workspace reports a storage that fails, and its recovery calls this again.
       this.#uploader
-        .whileBusy(() => this.#uploader.queueEarlier((document) => this.raw.covers(document)))
+        .whileBusy(async () => {
+          if (await this.#uploader.records.queueEarlier((document) => this.raw.covers(document)))
+            await this.#uploader.observeOutbox();
+        })
         .catch(() => (this.#hasEarlierFiles = false));
     }
     return this.#uploader.observeOutbox();
@@ -57,8 +62,11 @@ export class WorkspaceAttachments implements WorkspaceObserver {
 
   /** Tries all failed transfers again. The workspace is not settled until the outbox has been read. */
   retry(): void {
-    this.#uploader.update((queue) => queue.retryPrefetches());
-    if (this.#uploader.client.info()?.relays.length) void this.#uploader.whileBusy(() => this.#uploader.readOutbox());
+    const hasRelay = Boolean(this.#uploader.client.info()?.relays.length);
+    this.#uploader.machine.update((raw) => {
+      raw.reportToAll("retryPrefetches");
+      if (hasRelay) raw.reportToAll("rescan");
+    });
   }
 
   /** Records that a discarded document refers to no file, which cancels their uploads. A closed document cannot notice that itself. */
@@ -67,7 +75,7 @@ export class WorkspaceAttachments implements WorkspaceObserver {
     return this.#uploader.whileBusy(async () => {
       const owner = ownerOfClient(client.info());
       if (!(await new AttachmentStore(table, document, () => owner).removeReferences())) return;
-      await this.#uploader.observers.get(document)?.refresh();
+      await this.#uploader.reload(document);
       this.retry();
     });
   }
@@ -84,12 +92,12 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   }
 
   copyChanged(document: string): void {
-    if (this.keeps(document)) this.#uploader.update((queue) => queue.prefetch(document));
+    if (this.keeps(document)) this.#uploader.machine.update((raw) => raw.report("prefetch", document, []));
     // The change may have removed the reference to a refused file. The next attempt finds that out.
     if (!this.#uploader.observers.has(document) && this.#refusals.some(([name]) => name === document)) this.retry();
   }
 
-  async lacksReference({ document, sha256 }: QueuedFile): Promise<boolean> {
+  async lacksReference(document: string, sha256: string): Promise<boolean> {
     return (
       this.raw.covers(document) &&
       (await guardedAsync(() => this.raw.references(document))).every(([other]) => other !== sha256)
@@ -115,11 +123,12 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   queueChanged(): void {
     const info = this.#uploader.client.info();
     if (info !== undefined) this.#owner = ownerOfClient(info);
-    const [unsent, result, refusals] = this.#uploader.outcome(this.raw);
-    const [isSettled, error] = [result !== false, typeof result === "boolean" ? undefined : asDriftwoodError(result)];
-    const areListsSame = isSameList(unsent, this.unsent) && isSameList(refusals.flat(), this.#refusals.flat());
-    if (areListsSame && isSettled === this.isSettled && error === this.error) return;
-    [this.unsent, this.#refusals, this.isSettled, this.error] = [unsent, refusals, isSettled, error];
+    const outcome = this.#uploader.outcome(this.raw);
+    const [[unsent, result, refusals], json] = [outcome, JSON.stringify(outcome)];
+    if (json === this.#outcome) return;
+    [this.#outcome, this.unsent, this.isSettled] = [json, unsent, result !== false];
+    this.#refusals = refusals.map(([document, error]) => [document, errorOf(error)]);
+    this.error = typeof result === "boolean" ? undefined : errorOf(result);
     this.host.wake();
   }
 
@@ -127,35 +136,10 @@ export class WorkspaceAttachments implements WorkspaceObserver {
     return this.raw.covers(document) && this.keepsFiles(document);
   }
 
-  async prefetch(document: string): Promise<QueueFailure | undefined> {
-    const [connection, { table, client }] = [this.#uploader.connection(), this.#uploader];
-    const owner = ownerOfClient(client.info());
-    const isEnded = (): boolean => !this.#uploader.workspaces.has(this);
-    // The queue repeats a failed prefetch, so a request is made only once.
-    const requester: Requester = {
-      request: (task) => onAnyRelay(() => (isEnded() ? undefined : connection()), document, task),
-      retry: (attempt) => attempt(),
-      pause: () => Promise.resolve(),
-    };
-    const downloader = new Downloader(new AttachmentStore(table, document, () => owner, isEnded), requester);
-    const failures: unknown[] = [];
-    const fail = (error: unknown): never[] => (failures.push(error), []);
-    const referenced = await guardedAsync(() => this.raw.references(document)).catch(fail);
+  async references(document: string): Promise<FileId[]> {
+    const all = await guardedAsync(() => this.raw.references(document));
     // A request for a file without a key would tell the relay the hash of plain content.
-    const files = referenced.filter(([, , key]) => key !== undefined || !client.isEncrypted(document));
-    await Promise.all(files.map(([sha256, size]) => downloader.fetch({ sha256, size }, { wait: false }).catch(fail)));
-    if (failures.length === 0 || isEnded()) return undefined;
-    const thrown = failures.find((error) => asDriftwoodError(error).code !== "ATTACHMENT_MISSING") ?? failures[0];
-    const cause = asDriftwoodError(thrown);
-    return {
-      error: new DriftwoodError(cause.code, `an attachment of "${document}" was not downloaded: ${cause.message}`, {
-        cause,
-      }),
-      rule: retryRule(thrown),
-    };
+    const files = all.filter(([, , key]) => key !== undefined || !this.#uploader.client.isEncrypted(document));
+    return files.map(([sha256, size]) => ({ sha256, size }));
   }
-}
-
-function isSameList(a: readonly unknown[], b: readonly unknown[]): boolean {
-  return a.length === b.length && a.every((item, index) => item === b[index]);
 }

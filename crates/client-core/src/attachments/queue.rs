@@ -11,8 +11,8 @@ use super::prefetches::Prefetches;
 use super::tracker::Tracker;
 use super::uploads::Uploads;
 use super::{
-    Attempt, Command, Failure, FileId, FileState, OutboxEntry, Reference, RemoteState, Retry,
-    StoredFile, Summary, Written, references,
+    Attempt, Command, Content, Failure, FileId, FileState, OutboxEntry, Reference, RemoteState,
+    Retry, StoredFile, Summary, Written,
 };
 use crate::code;
 
@@ -119,8 +119,16 @@ impl<E: Clone> Queue<E> {
         doc: &Doc,
         written: &Written,
     ) -> Vec<(FileId, u64)> {
-        let mut current = references(doc);
-        let cancels_uploads = super::hides_removed_files(doc);
+        self.review_content(document, Content::of(doc), written)
+    }
+
+    pub(crate) fn review_content(
+        &mut self,
+        document: &DocumentName,
+        content: Content,
+        written: &Written,
+    ) -> Vec<(FileId, u64)> {
+        let (mut current, cancels_uploads) = (content.references, content.hides_removed_files);
         for file in self
             .open
             .get_mut(document)
@@ -229,13 +237,39 @@ impl<E: Clone> Queue<E> {
     ///
     /// Returns the number that [`Command::Resolve`] will carry, or `None` if there is nothing to wait for.
     pub fn wait(&mut self, document: &DocumentName, level: Level) -> Option<u32> {
-        let (tracker, number) = (self.open.get_mut(document)?, self.last_wait.wrapping_add(1));
-        if level == Level::Local || !tracker.wait(number, level == Level::Replicated) {
-            return None;
+        let number = self.next_wait();
+        self.wait_as(number, document, level).then_some(number)
+    }
+
+    pub(crate) fn next_wait(&mut self) -> u32 {
+        self.last_wait = self.last_wait.wrapping_add(1);
+        self.last_wait
+    }
+
+    /// Like [`Self::wait`], for a wait that has its number. Returns whether there is anything to wait for.
+    pub(crate) fn wait_as(&mut self, number: u32, document: &DocumentName, level: Level) -> bool {
+        let tracker = self
+            .open
+            .get_mut(document)
+            .filter(|_| level != Level::Local);
+        let is_needed = tracker.is_some_and(|it| it.wait(number, level == Level::Replicated));
+        if is_needed {
+            self.request_unsent(document);
         }
-        self.last_wait = number;
-        self.request_unsent(document);
-        Some(number)
+        is_needed
+    }
+
+    /// Returns whether an open document has a file as unsent.
+    pub(crate) fn is_unsent(&self, file: &FileId) -> bool {
+        let is_unsent = |it: &StoredFile| {
+            it.sha256 == file.sha256 && it.state == FileState::Unsent && !it.is_wanted
+        };
+        (self.open.get(&file.document)).is_some_and(|it| it.files.iter().any(is_unsent))
+    }
+
+    /// Returns whether an upload for a selected document waits for a slot, runs, or pauses before a retry.
+    pub(crate) fn is_uploading(&self, selects: &dyn Fn(&DocumentName) -> bool) -> bool {
+        (self.uploads.all.iter()).any(|(file, it)| it.is_queued && selects(&file.document))
     }
 
     /// Abandons a wait.

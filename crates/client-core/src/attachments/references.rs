@@ -56,6 +56,25 @@ pub fn hides_removed_files(doc: &Doc) -> bool {
     doc.has_erasures() || deletion::is_discarded(doc.version())
 }
 
+/// What a review of a document's files needs to know of its content.
+#[derive(Debug)]
+pub struct Content {
+    /// See [`references`].
+    pub references: References,
+    /// See [`hides_removed_files`].
+    pub hides_removed_files: bool,
+}
+
+impl Content {
+    /// Reads it from a document. O(size of the document).
+    pub fn of(doc: &Doc) -> Self {
+        Self {
+            references: references(doc),
+            hides_removed_files: hides_removed_files(doc),
+        }
+    }
+}
+
 /// The hashes that local changes have written. It may also hold digits that are no reference.
 #[derive(Debug, Default)]
 pub struct Written {

@@ -28,33 +28,6 @@ impl<E: TransferError> Io<E> {
         self.retry(wait, || self.list(document)).await
     }
 
-    /// Downloads files without waiting for missing ones. Returns a failure, and prefers any other to a missing file.
-    pub(super) async fn keep(
-        &self,
-        document: &DocumentName,
-        references: References,
-    ) -> Result<(), E> {
-        let (mut failed, mut missing) = (Ok(()), Ok(()));
-        for (sha256, size) in references {
-            let file = FileId {
-                document: document.clone(),
-                sha256,
-            };
-            let download = Download {
-                io: self.clone(),
-                file,
-                size,
-                wait: Wait::Never,
-                task: None,
-            };
-            match download.fetch().await {
-                Err(error) if error.code() == code::ATTACHMENT_MISSING => missing = Err(error),
-                result => failed = failed.and(result),
-            }
-        }
-        failed.and(missing)
-    }
-
     pub(super) async fn evict(
         &self,
         document: DocumentName,
@@ -157,7 +130,7 @@ impl<E: TransferError> Download<E> {
     }
 
     /// Makes sure that the store has a complete file of the right size.
-    async fn fetch(&self) -> Result<(), E> {
+    pub(super) async fn fetch(&self) -> Result<(), E> {
         if let Some(stored) = self.stored().await?
             && (stored.size == self.size || self.is_intact().await?)
         {
@@ -212,16 +185,40 @@ impl<E: TransferError> Download<E> {
             Wait::Until(due) => io.with(|it| it.now < due),
             _ => wait == Wait::Forever,
         };
+        let mut may_copy = true;
         loop {
             match io.retry(wait, || self.request_part()).await {
-                Err(error) if error.code() == code::ATTACHMENT_MISSING && may_wait() => {}
+                Err(error) if error.code() == code::ATTACHMENT_MISSING => {
+                    if take(&mut may_copy) && self.copy_again().await? {
+                        continue;
+                    }
+                    if !may_wait() {
+                        return Err(error);
+                    }
+                }
                 result => return result,
             }
             let status = io.retry(wait, || io.status(&self.file, Some("stored")));
             if !status.await?.is_stored && may_wait() {
                 io.pause(Some(POLL_PAUSE)).await;
             }
+            may_copy = true;
         }
+    }
+
+    /// Repeats a request for a copy, whose source may have reached the relay since. Returns whether the relay has the file now.
+    async fn copy_again(&self) -> Result<bool, E> {
+        let was_wanted = answer!(
+            Flag,
+            self.io.work(Work::WasWanted(self.file.clone())).await?
+        );
+        // After a refusal, the caller goes on waiting for the file as for any other.
+        Ok(was_wanted
+            && self
+                .io
+                .begin(&self.file, self.size, true)
+                .await
+                .is_ok_and(|it| it.is_stored))
     }
 
     async fn request_part(&self) -> Result<u64, E> {

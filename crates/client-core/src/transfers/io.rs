@@ -3,12 +3,13 @@
 //! Each `await` leaves a command for the shell, or a deadline. The machine polls its transfers again after every event, so no
 //! executor and no waker is involved.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
+use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::{DocumentName, Time};
 
 use super::{
@@ -26,11 +27,13 @@ macro_rules! answer {
     ($variant:ident, $answer:expr) => {
         match $answer {
             $crate::transfers::Answer::$variant(value) => value,
-            other => panic!("a shell has completed a command with {other:?}"),
+            _ => unreachable!("a shell has completed a command with another answer"),
         }
     };
 }
 pub(super) use answer;
+
+type Slot<E> = Option<Box<Result<Answer, E>>>;
 
 /// What the machine and its transfers share.
 pub(super) struct Shared<E> {
@@ -52,7 +55,7 @@ pub(super) struct Shared<E> {
     /// The files of which a part is being downloaded.
     pub(super) receiving: Vec<FileId>,
     /// The commands that are awaited, each with its result once that has arrived.
-    pub(super) answers: BTreeMap<Ticket, Option<Result<Answer, E>>>,
+    pub(super) answers: BTreeMap<Ticket, Slot<E>>,
     last_ticket: u64,
 }
 
@@ -147,7 +150,7 @@ impl<E: TransferError> Io<E> {
         });
         self.until(|it| match it.answers.get(&ticket) {
             _ if is_request && it.losses != losses => Some(Err(offline())),
-            Some(Some(_)) => it.answers.remove(&ticket).flatten(),
+            Some(Some(_)) => it.answers.remove(&ticket).flatten().map(|it| *it),
             _ => None,
         })
         .await

@@ -13,16 +13,6 @@ const DEFAULT_MAX_BYTES: u64 = 1 << 30;
 /// How long attaching waits for the relay's size limit.
 const LIMITS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How an attempt has ended without a failure.
-pub(super) enum Uploaded {
-    /// The file was discarded, or is no longer unsent.
-    Needless,
-    /// The relay has the file, and its record needs this change.
-    Stored(Change),
-    /// The relay has no file from which to copy it.
-    Missing,
-}
-
 impl<E: TransferError> Io<E> {
     /// Offline, the last known limit applies. The relay checks again before any content is sent.
     pub(super) async fn size_limit(&self, size: Option<u64>) -> u64 {
@@ -33,19 +23,16 @@ impl<E: TransferError> Io<E> {
         known().unwrap_or(DEFAULT_MAX_BYTES)
     }
 
-    /// `wanted` is the size of a file that the relay is to copy from another document.
-    pub(super) async fn upload(&self, file: &FileId, wanted: Option<u64>) -> Result<Uploaded, E> {
-        if let Some(size) = wanted {
-            return Ok(if self.begin(file, size, true).await?.is_stored {
-                Uploaded::Stored(Change::EndWant)
-            } else {
-                Uploaded::Missing
-            });
-        }
-        let stored = answer!(File, self.work(Work::Describe(file.clone())).await?);
+    /// Returns the change that the file's record needs, unless the file was discarded or is no longer unsent.
+    pub(super) async fn upload(&self, file: &FileId) -> Result<Option<Change>, E> {
+        let stored = answer!(File, self.work(Work::Claim(file.clone())).await?);
         let Some(stored) = stored.filter(|it| it.state == FileState::Unsent) else {
-            return Ok(Uploaded::Needless);
+            return Ok(None);
         };
+        if stored.is_wanted {
+            let status = self.begin(file, stored.size, true).await?;
+            return Ok(Some(Change::EndWant(status.is_stored)));
+        }
         match self.send_parts(file, stored.size).await {
             Err(error) if error.code() == code::HASH_MISMATCH => {
                 if !answer!(Flag, self.work(Work::Verify(file.clone())).await?) {
@@ -58,7 +45,7 @@ impl<E: TransferError> Io<E> {
         }
     }
 
-    async fn send_parts(&self, file: &FileId, size: u64) -> Result<Uploaded, E> {
+    async fn send_parts(&self, file: &FileId, size: u64) -> Result<Option<Change>, E> {
         let mut status = self.begin(file, size, false).await?;
         while !status.is_stored {
             let limits = match self.with(|it| it.limits) {
@@ -74,7 +61,7 @@ impl<E: TransferError> Io<E> {
                 length,
             };
             let Some(part) = answer!(Part, self.work(read).await?) else {
-                return Ok(Uploaded::Needless);
+                return Ok(None);
             };
             if part.len() as u64 != length {
                 return Err(damaged(file));
@@ -95,7 +82,7 @@ impl<E: TransferError> Io<E> {
                 ));
             }
         }
-        Ok(Uploaded::Stored(Change::State(if status.is_replicated {
+        Ok(Some(Change::State(if status.is_replicated {
             FileState::Settled
         } else {
             FileState::Unreplicated
@@ -118,7 +105,12 @@ impl<E: TransferError> Io<E> {
     }
 
     /// The relay checks rights, size and quota before any content is sent.
-    async fn begin(&self, file: &FileId, size: u64, copies: bool) -> Result<RemoteStatus, E> {
+    pub(super) async fn begin(
+        &self,
+        file: &FileId,
+        size: u64,
+        copies: bool,
+    ) -> Result<RemoteStatus, E> {
         let request = Request::Begin {
             file: file.clone(),
             size,

@@ -145,7 +145,12 @@ impl Document {
     /// If the relay refuses or fails to answer, or the folder cannot be written.
     pub async fn evict_attachments(&self) -> Result<()> {
         self.modify(|transfers, name| async move {
-            transfers.run(Task::Evict(name), drop).await.map(drop)
+            let listed = name.clone();
+            let files = transfers.with_store(move |it| it.files(&listed)).await?;
+            transfers
+                .run(Task::Evict(name, files), drop)
+                .await
+                .map(drop)
         })
         .await?;
         let name = self.name().clone();

@@ -6,7 +6,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use driftwood_client_core::Core;
-use driftwood_client_core::attachments::References;
+use driftwood_client_core::attachments::{Content, Ending, References};
 use driftwood_client_core::transfers::{self, Answer, Command, Link, Records, Request, Ticket};
 use driftwood_crdt::Doc;
 use driftwood_net::clock::now;
@@ -47,6 +47,8 @@ pub(crate) struct Attachments {
 impl Attachments {
     pub(super) fn new(storage: &Storage, trust: Option<Trust>) -> Self {
         let store = Arc::new(AttachmentStore::new(storage));
+        let mut machine = transfers::Transfers::new(false);
+        machine.rescan();
         // The first turn reports a store that cannot be read.
         let _ = store.remove_abandoned();
         store.has_changed();
@@ -57,7 +59,7 @@ impl Attachments {
                 route: route.subscribe(),
                 engine,
             },
-            machine: transfers::Transfers::default(),
+            machine,
             route,
             trust,
             messages,
@@ -72,7 +74,8 @@ impl Attachments {
     }
 
     pub(super) fn open(&mut self, name: &DocumentName) {
-        self.machine.open(&self.transfers.store, name);
+        self.machine.open(name);
+        self.record(name);
     }
 
     pub(super) fn close(&mut self, name: &DocumentName) {
@@ -80,7 +83,14 @@ impl Attachments {
     }
 
     pub(crate) fn reload(&mut self, name: &DocumentName) {
-        self.machine.reload(&self.transfers.store, name);
+        self.machine.reload(name);
+        self.record(name);
+    }
+
+    /// The folder answers at once, so that a reference is never stored before its file is queued.
+    fn record(&mut self, name: &DocumentName) {
+        self.machine
+            .record_document(&mut self.transfers.store, name);
     }
 
     pub(super) fn note_local(&mut self, name: &DocumentName, delta: &[u8]) {
@@ -92,21 +102,21 @@ impl Attachments {
     }
 
     pub(super) fn review(&mut self, name: &DocumentName, doc: &Doc) {
-        let store = &mut self.transfers.store;
-        let is_encrypted = store.coverage.is_encrypted(name);
-        self.machine.review_with(store, name, doc, is_encrypted);
+        let is_encrypted = self.transfers.store.coverage.is_encrypted(name);
+        self.machine.review(name, doc, is_encrypted);
+        self.record(name);
     }
 
     pub(super) fn review_stored(&mut self, name: &DocumentName, doc: &Doc) {
-        self.machine
-            .review_stored(&mut self.transfers.store, name, doc);
+        self.machine.review_stored(name, Content::of(doc));
+        self.record(name);
     }
 
     pub(crate) fn retry_prefetches(&mut self) {
         self.machine.retry_prefetches();
     }
 
-    pub(super) fn start_prefetch(&mut self, name: DocumentName, references: Result<References>) {
+    pub(super) fn start_prefetch(&mut self, name: &DocumentName, references: Result<References>) {
         self.machine.references_read(name, references);
     }
 
@@ -119,13 +129,13 @@ impl Attachments {
     }
 
     pub(super) fn relay_lost_data(&mut self, core: &Core<Error>) {
-        self.machine
-            .relay_lost_data(&mut self.transfers.store, core);
+        self.machine.relay_lost_data();
+        self.machine.record_all(&mut self.transfers.store, core);
     }
 
     pub(super) fn queue_again(&mut self, name: &DocumentName, hashes: &[Arc<str>]) {
-        self.machine
-            .queue_again(&mut self.transfers.store, name, hashes);
+        self.machine.queue_again(name, hashes.to_vec());
+        self.record(name);
     }
 
     pub(crate) fn rescan(&mut self) {
@@ -160,7 +170,7 @@ impl Attachments {
         for message in messages {
             match message {
                 Message::Start(task, updates) => {
-                    let ticket = self.machine.start(&self.transfers.store, task);
+                    let ticket = self.machine.start(task);
                     self.tasks.insert(ticket, updates);
                 }
                 Message::Complete(ticket, result) => {
@@ -177,7 +187,7 @@ impl Attachments {
         name: &DocumentName,
         level: Level,
     ) -> Result<Option<oneshot::Receiver<Result<()>>>> {
-        let number = self.machine.wait(&mut self.transfers.store, name, level)?;
+        let number = self.machine.wait(name, level)?;
         Ok(number.map(|number| {
             let (reply, result) = oneshot::channel();
             self.waits.insert(number, reply);
@@ -186,7 +196,7 @@ impl Attachments {
     }
 
     pub(super) fn is_synced(&self, selects: &dyn Fn(&str) -> bool) -> Result<bool> {
-        self.machine.is_synced_where(selects)
+        self.machine.is_synced(selects)
     }
 
     /// Adds a document's files to the status of its changes.
@@ -228,6 +238,9 @@ impl Attachments {
                 Connection::Offline { .. } => Link::Offline,
                 Connection::Refused(error) => Link::Refused(Error::Protocol(error)),
             });
+            if route.is_online() {
+                self.machine.retry_all();
+            }
             true
         });
     }
@@ -247,7 +260,7 @@ impl Attachments {
             }
             !is_abandoned
         });
-        machine.advance(now(), &mut self.transfers.store, core, &syncs);
+        machine.advance_with(now(), &mut self.transfers.store, core, &syncs);
         while let Some(command) = self.machine.poll() {
             self.execute(command);
         }
@@ -310,9 +323,13 @@ impl Attachments {
                 let reply = self.waits.remove(&number);
                 self.replies.extend(reply.map(|reply| (reply, result)));
             }
-            Command::Changed(name) if self.machine.is_open(&name) => self.touched.extend([name]),
-            Command::Changed(name) => self.events.push(Event::Status(name)),
-            Command::Report(file, error) => {
+            Command::Changed(name) => self.touched.extend([name]),
+            Command::Ended(file, Ending::Done) if !self.machine.is_open(&file.document) => {
+                self.events.push(Event::Status(file.document));
+            }
+            // Processes that share a folder may upload a file twice.
+            Command::Ended(..) | Command::Release(_) => {}
+            Command::Report(file, error) | Command::Warn(file, error) => {
                 let document = Some(file.document);
                 self.events.push(Event::Error { document, error });
             }

@@ -74,7 +74,7 @@ impl Engine {
     pub(super) fn start_prefetches(&mut self) {
         for name in take(&mut self.attachments.prefetches) {
             let references = self.references_to_keep(&name);
-            self.attachments.start_prefetch(name, references);
+            self.attachments.start_prefetch(&name, references);
         }
     }
 

@@ -188,7 +188,7 @@ impl World {
                     continue;
                 };
                 let doc = copy.load(ReplicaId::new(0));
-                process.files.download(host, name, &doc);
+                process.files.download(name, &doc);
                 expected.extend(
                     referred(&doc)
                         .into_iter()

@@ -1,17 +1,17 @@
 //! Runs the core's attachment transfers on a simulated disk and network, for an app that shows the files of its open documents.
 //!
-//! Every file fits into one part.
+//! Every file fits into one part. A browser's records answer after a delay, and those of the Rust client at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
 use std::sync::Arc;
 
 use driftwood_client_core::attachments::{
-    FileId, FileState, OutboxEntry, Reference, Retry, StoredFile, references,
+    Content, FileId, FileState, OutboxEntry, Reference, Retry, StoredFile, references,
 };
 use driftwood_client_core::transfers::{
-    self, Answer, Change, Command, Limits, Link, Records, RemoteStatus, Task, Ticket,
-    TransferError, Transfers, Wait, Work,
+    self, Answer, Change, Command, Documents as _, Limits, Link, Record, Recorded, Records,
+    RemoteStatus, Task, Ticket, TransferError, Transfers, Wait, Work,
 };
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_relay::simulation::{FileRequest, FileResponse, sha256};
@@ -22,6 +22,9 @@ use crate::story::{DiskFault, Profile};
 
 /// The longest time that a request or a response travels.
 const LATENCY_MAX_MS: u64 = 40;
+
+/// The longest time from a browser's transaction on the records to its answer.
+const RECORD_LATENCY_MAX_MS: u64 = 30;
 
 const LIMITS: Limits = Limits {
     max_bytes: 1 << 30,
@@ -96,9 +99,10 @@ enum Message {
     Response(Option<FileResponse>),
 }
 
-#[derive(Default)]
 pub(crate) struct Files {
     transfers: Transfers<Error>,
+    /// The answers of the records, with their arrival times and documents.
+    answers: Vec<(u64, Option<DocumentName>, Recorded<Error>)>,
     was_reachable: bool,
     /// The version of each stored copy that the transfers have heard of.
     stored: BTreeMap<DocumentName, VersionVector>,
@@ -219,30 +223,31 @@ impl Records<Error> for Host {
         Ok(())
     }
 
-    fn wanted(&self, id: &FileId) -> Result<Option<u64>> {
-        Ok(self
+    fn carry(&mut self, id: &FileId, size: u64) -> Result<()> {
+        self.check_disk(true)?;
+        if self
             .file(id)?
-            .filter(|it| it.content.is_none())
-            .map(|it| it.size))
+            .is_some_and(|it| it.state == FileState::Unsent)
+        {
+            return Ok(());
+        }
+        let all = self
+            .notebook()
+            .notes
+            .iter()
+            .flat_map(|it| Self::files(self, it));
+        let mut same = all.filter(|(other, _)| other.sha256 == id.sha256);
+        let content = same.find_map(|(_, it)| it.content.clone());
+        drop(same);
+        self.put_file(id, size, content, Reference::Present)
+            .map(drop)
     }
 
     fn change(&mut self, id: &FileId, change: Change) -> Result<()> {
         self.check_disk(true)?;
         let key = (self.user, id.clone());
         match (change, self.disk.files.get_mut(&key)) {
-            (Change::Carry(_), Some(file)) if file.state == FileState::Unsent => {}
-            (Change::Carry(size), _) => {
-                let all = self
-                    .notebook()
-                    .notes
-                    .iter()
-                    .flat_map(|it| Self::files(self, it));
-                let mut same = all.filter(|(other, _)| other.sha256 == id.sha256);
-                let content = same.find_map(|(_, it)| it.content.clone());
-                drop(same);
-                self.put_file(id, size, content, Reference::Present)?;
-            }
-            (Change::EndWant | Change::State(FileState::Settled), Some(file))
+            (Change::EndWant(_) | Change::State(FileState::Settled), Some(file))
                 if file.content.is_none() =>
             {
                 self.disk.files.remove(&key);
@@ -281,6 +286,23 @@ impl Records<Error> for Host {
 
 /// The app's calls.
 impl Files {
+    pub(super) fn new(host: &Host) -> Self {
+        let mut transfers = Transfers::new(host.setup.profile == Profile::Browser);
+        transfers.rescan();
+        Self {
+            transfers,
+            answers: Vec::new(),
+            was_reachable: false,
+            stored: BTreeMap::new(),
+            partial: BTreeMap::new(),
+            messages: BTreeMap::new(),
+            waits: BTreeMap::new(),
+            downloads: BTreeMap::new(),
+            errors: BTreeMap::new(),
+            reported: BTreeSet::new(),
+        }
+    }
+
     /// Stores a file of an open document and waits for its upload. Returns `false` if it cannot be stored.
     pub(super) fn attach(&mut self, host: &mut Host, id: FileId, content: Vec<u8>) -> bool {
         if host
@@ -289,22 +311,34 @@ impl Files {
         {
             return false;
         }
-        self.transfers.reload(host, &id.document);
-        if let Ok(Some(number)) = self.transfers.wait(host, &id.document, Level::Relay) {
+        self.transfers.reload(&id.document);
+        self.await_records(host, &id.document);
+        if let Ok(Some(number)) = self.transfers.wait(&id.document, Level::Relay) {
             self.waits.insert(number, id);
         }
         true
     }
 
+    /// Answers the requests about a document without delay, because a call of the app waits for them.
+    pub(super) fn await_records(&mut self, host: &mut Host, name: &DocumentName) {
+        for (_, _, answer) in self
+            .answers
+            .extract_if(.., |it| it.1.as_ref() == Some(name))
+        {
+            self.transfers.recorded(Some(name), answer);
+        }
+        self.transfers.record_document(host, name);
+    }
+
     /// Starts to download the files that a document refers to.
-    pub(crate) fn download(&mut self, host: &Host, name: &DocumentName, doc: &Doc) {
+    pub(crate) fn download(&mut self, name: &DocumentName, doc: &Doc) {
         for (sha256, size) in references(doc) {
             let id = FileId {
                 document: name.clone(),
                 sha256,
             };
             let task = Task::Download(id.clone(), size, Wait::Forever);
-            self.downloads.insert(self.transfers.start(host, task), id);
+            self.downloads.insert(self.transfers.start(task), id);
         }
     }
 
@@ -315,7 +349,8 @@ impl Files {
 
     /// Returns whether the files let the app's `synced()` succeed.
     pub(crate) fn is_synced(&self, host: &Host) -> bool {
-        matches!(self.transfers.is_synced(host.notebook().prefix), Ok(true))
+        let selects = |name: &str| name.starts_with(host.notebook().prefix);
+        matches!(self.transfers.is_synced(&selects), Ok(true))
     }
 
     /// Returns whether a failing disk has kept the client from recording that files are unsent.
@@ -342,7 +377,8 @@ impl Files {
     pub(super) fn next_wake(&self, host: &Host) -> Option<u64> {
         let deadline = self.transfers.next_deadline().map(|it| host.true_time(it));
         let arrivals = self.messages.values().map(|(at, _)| *at);
-        arrivals.chain(deadline).min()
+        let answers = self.answers.iter().map(|it| it.0);
+        arrivals.chain(answers).chain(deadline).min()
     }
 
     /// Sends the relay's response back to the client.
@@ -360,6 +396,7 @@ impl Files {
             } else {
                 Link::Offline
             });
+            host.retries_files |= is_reachable;
         }
         if take(&mut host.retries_files) {
             transfers.retry_all();
@@ -371,12 +408,13 @@ impl Files {
                     let _ = Transfers::withhold_erased(host, &name, &doc);
                 }
             }
-            transfers.relay_lost_data(host, &shell.core());
+            transfers.relay_lost_data();
         }
         for (name, hashes) in take(&mut host.late_references) {
-            transfers.queue_again(host, &name, &hashes);
+            transfers.queue_again(&name, hashes);
         }
-        if transfers.has_unwritten_records() {
+        // A browser tries again with its next upload round.
+        if transfers.has_unwritten_records() && host.setup.profile == Profile::Native {
             transfers.rescan();
         }
         for name in host.notebook().notes.clone() {
@@ -384,33 +422,63 @@ impl Files {
         }
         loop {
             self.transfers
-                .advance(host.time(), host, &shell.core(), &|_| true);
+                .advance(host.time(), &*shell.core(), &|_| true);
+            let has_recorded = self.record(host, shell);
             while let Some(command) = self.transfers.poll() {
                 self.execute(host, command);
             }
             self.deliver(host);
-            if self
-                .transfers
-                .next_deadline()
-                .is_none_or(|due| due > host.time())
+            if !has_recorded
+                && self
+                    .transfers
+                    .next_deadline()
+                    .is_none_or(|due| due > host.time())
             {
                 break;
             }
         }
+
         self.errors.retain(|id, _| {
             let file = host.disk.files.get(&(host.user, id.clone()));
             file.is_some_and(|it| it.state == FileState::Unsent)
         });
     }
 
+    /// Performs the requests for records, and passes on the answers that have arrived. Returns whether there were any.
+    fn record(&mut self, host: &mut Host, shell: &Shell) -> bool {
+        for record in self.transfers.take_records() {
+            let answer = host.answer(&record, &|name| shell.core().is_purged(name));
+            let latency = match host.setup.profile {
+                // Drawing from the device's generator would change the stories without files too.
+                Profile::Browser => {
+                    1 + (host.now + 7 * self.answers.len() as u64) % RECORD_LATENCY_MAX_MS
+                }
+                Profile::Native => 0,
+            };
+            self.answers.push((
+                host.now + latency,
+                Record::document(&record).cloned(),
+                answer,
+            ));
+        }
+        let count = self.answers.len();
+        for (_, document, answer) in self.answers.extract_if(.., |it| it.0 <= host.now) {
+            self.transfers.recorded(document.as_ref(), answer);
+        }
+        self.answers.len() < count
+    }
+
     /// Reports the changes of a document and its stored copy. `open` is its content while the app has it open.
     fn follow(&mut self, host: &mut Host, name: &DocumentName, open: Option<&Doc>) {
         let written = host.written.remove(name).unwrap_or_default();
         if let Some(doc) = open {
-            self.transfers.open(host, name);
+            if !self.transfers.is_open(name) {
+                self.transfers.open(name);
+                self.await_records(host, name);
+            }
             *self.transfers.written(name) = written;
             let is_encrypted = encryption::is_reserved(name.as_str());
-            self.transfers.review_with(host, name, doc, is_encrypted);
+            self.transfers.review(name, doc, is_encrypted);
         } else if self.transfers.is_open(name) {
             self.transfers.close(name);
         }
@@ -423,7 +491,7 @@ impl Files {
             known.clone_from(&copy.version);
             if self.transfers.needs_stored_review(name) {
                 let doc = copy.load(ReplicaId::new(0));
-                self.transfers.review_stored(host, name, &doc);
+                self.transfers.review_stored(name, Content::of(&doc));
             }
             if host.keeps_files() {
                 self.transfers.prefetch(name.clone());
@@ -442,7 +510,7 @@ impl Files {
             Command::ReadReferences(name) => {
                 let found = host.stored_copy(&name).as_ref().map(references);
                 let found = host.check_disk(false).map(|()| found.unwrap_or_default());
-                self.transfers.references_read(name, found);
+                self.transfers.references_read(&name, found);
             }
             Command::Finished(task, _) => drop(self.downloads.remove(&task)),
             Command::Resolve(number, result) => {
@@ -452,17 +520,23 @@ impl Files {
                     host.effects.push(Effect::FileSaved(id));
                 }
             }
-            Command::Report(id, Error(code, _)) => {
+            Command::Report(id, Error(code, _)) | Command::Warn(id, Error(code, _)) => {
                 self.reported.insert(id.clone());
                 self.errors.insert(id, code);
             }
-            Command::Progressed(..) | Command::Changed(_) | Command::Unreadable(..) => {}
+            Command::Progressed(..)
+            | Command::Changed(_)
+            | Command::Unreadable(..)
+            | Command::Release(_)
+            | Command::Ended(..) => {}
         }
     }
 
     fn perform(&mut self, host: &mut Host, work: &Work) -> Result<Answer> {
         let complete = |id| Ok(host.file(id)?.filter(|it| it.content.is_some()));
         Ok(match work {
+            Work::Claim(id) => Answer::File(host.file(id)?.map(|it| it.describe(id))),
+            Work::WasWanted(_) => Answer::Flag(false),
             Work::Describe(id) => Answer::File(complete(id)?.map(|it| it.describe(id))),
             Work::Verify(id) => {
                 let content = complete(id)?.and_then(|it| it.content.as_ref());

@@ -32,7 +32,7 @@ impl World {
         if let Some(Process { shell, files, .. }) = &mut device.process
             && let Some(doc) = shell.document(name)
         {
-            files.download(&device.host, name, &doc);
+            files.download(name, &doc);
         }
     }
 

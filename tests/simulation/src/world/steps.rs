@@ -192,6 +192,7 @@ impl World {
         });
         if let Some(edit) = edit {
             self.edit(index, name, edit);
+            self.devices[index].await_file_records(name);
             self.check_reference(index, name, edit);
         }
         if !was_open {

@@ -30,16 +30,15 @@ impl Records<Error> for Arc<AttachmentStore> {
         result
     }
 
-    fn wanted(&self, file: &FileId) -> Result<Option<u64>> {
-        AttachmentStore::wanted(self, file)
+    fn carry(&mut self, file: &FileId, size: u64) -> Result<()> {
+        AttachmentStore::carry(self, file, size)
     }
 
     fn change(&mut self, file: &FileId, change: Change) -> Result<()> {
         match change {
             Change::State(state) => self.set_state(file, state),
             Change::Reference(reference) => self.set_reference(file, reference),
-            Change::Carry(size) => self.carry(file, size),
-            Change::EndWant => self.end_want(file),
+            Change::EndWant(_) => self.end_want(file),
         }
     }
 
@@ -60,6 +59,11 @@ impl AttachmentStore {
     pub(crate) fn perform(&self, work: Work) -> Result<Answer> {
         let done = |()| Answer::Done;
         match work {
+            Work::Claim(file) => match self.wanted(&file)? {
+                Some(wanted) => Ok(Answer::File(Some(wanted))),
+                None => self.perform(Work::Describe(file)),
+            },
+            Work::WasWanted(file) => self.was_wanted(&file).map(Answer::Flag),
             Work::Describe(file) => Ok(Answer::File(self.open(&file)?.map(|it| it.1))),
             Work::Verify(file) => {
                 let content = self.open(&file)?;

@@ -65,11 +65,17 @@ impl AttachmentStore {
         self.write_reference(file, Reference::Present)
     }
 
-    /// Returns the size of a wanted file.
-    pub(crate) fn wanted(&self, file: &FileId) -> Result<Option<u64>> {
+    /// Describes a file that the relay is to copy from another document.
+    pub(crate) fn wanted(&self, file: &FileId) -> Result<Option<StoredFile>> {
         let _guard = self.lock()?;
         let markers = self.markers(section(FileState::Unsent), file)?;
-        Ok(markers.first().map(|(_, size)| *size))
+        Ok(markers.first().and_then(|(path, _)| wanted_file(path)))
+    }
+
+    /// Returns whether the relay was asked to copy a file.
+    pub(crate) fn was_wanted(&self, file: &FileId) -> Result<bool> {
+        let _guard = self.lock()?;
+        Ok(!self.markers(COPIED, file)?.is_empty())
     }
 
     /// Records that the relay was asked to copy a wanted file.

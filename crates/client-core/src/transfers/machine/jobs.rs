@@ -1,0 +1,192 @@
+//! Starts and polls the transfers, and acts on their results.
+
+use std::future::Future;
+use std::mem::take;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+
+use driftwood_sync::DocumentName;
+
+use super::{Documents, Transfers, describe, failure};
+use crate::attachments::{Attempt, FileId, References, RemoteState, Retry};
+use crate::code;
+use crate::transfers::download::Download;
+use crate::transfers::io::Io;
+use crate::transfers::records::Sequel;
+use crate::transfers::{
+    Answer, Change, Command, Record, RemoteStatus, Task, Ticket, TransferError, Wait, refusal,
+};
+
+/// The result of a transfer.
+pub(super) enum Ended<E> {
+    /// Without a change, the file was discarded or is no longer unsent.
+    Upload(FileId, Result<Option<Change>, E>),
+    Check(FileId, Result<RemoteStatus, E>),
+    /// One file of a document's prefetch.
+    Prefetch(DocumentName, Result<(), E>),
+    Task(Result<Answer, E>),
+}
+
+pub(super) type Job<E> = Pin<Box<dyn Future<Output = Ended<E>> + Send>>;
+
+impl<E: TransferError> Transfers<E> {
+    /// Starts a call of the app.
+    pub fn start(&mut self, task: Task) -> Ticket {
+        self.spawn(|io, ticket| async move {
+            let download = |file, size, wait| Download {
+                io: io.clone(),
+                file,
+                size,
+                wait,
+                task: Some(ticket),
+            };
+            Ended::Task(match task {
+                Task::Download(file, size, wait) => download(file, size, wait).verified().await,
+                Task::Fetch(file, size, wait) => download(file, size, wait)
+                    .fetch()
+                    .await
+                    .map(|()| Answer::Done),
+                Task::List(name, wait) => io.listed(&name, wait).await.map(Answer::Listing),
+                Task::Evict(name, files) => io.evict(name, files).await,
+                Task::SizeLimit(size) => Ok(Answer::Length(Some(io.size_limit(size).await))),
+            })
+        })
+    }
+
+    /// Abandons a task. A later download resumes from the stored parts.
+    pub fn cancel(&mut self, task: Ticket) {
+        self.jobs.retain(|it| it.0 != task);
+    }
+
+    /// Answers [`Command::ReadReferences`]. The files are downloaded without waiting for missing ones.
+    pub fn references_read(&mut self, name: &DocumentName, references: Result<References, E>) {
+        if let Some(prefetch) = self.prefetches.iter_mut().find(|it| it.0 == *name) {
+            prefetch.1 = 1 + references.as_ref().map_or(0, References::len);
+        }
+        for (sha256, size) in references.iter().flatten() {
+            let (document, sha256, size) = (name.clone(), sha256.clone(), *size);
+            let file = FileId { document, sha256 };
+            self.spawn(|io, _| async move {
+                let download = Download {
+                    io,
+                    file,
+                    size,
+                    wait: Wait::Never,
+                    task: None,
+                };
+                let result = download.fetch().await;
+                Ended::Prefetch(download.file.document, result)
+            });
+        }
+        self.on_prefetched(name, references.map(drop));
+    }
+
+    /// A prefetch reports any other failure in preference to a missing file.
+    fn on_prefetched(&mut self, name: &DocumentName, result: Result<(), E>) {
+        let Some(index) = self.prefetches.iter().position(|it| it.0 == *name) else {
+            return;
+        };
+        let (_, running, first) = &mut self.prefetches[index];
+        // The shell refuses further parts once no workspace keeps the files.
+        if let Some(error) = result.err().filter(|it| it.code() != code::CLOSED)
+            && first
+                .as_ref()
+                .is_none_or(|it| it.code() == code::ATTACHMENT_MISSING)
+        {
+            *first = Some(error);
+        }
+        *running -= 1;
+        if *running == 0 {
+            let subject = format!("an attachment of \"{name}\" was not downloaded");
+            let failure = self.prefetches.swap_remove(index).2;
+            self.queue
+                .prefetched(name, failure.map(|it| describe(&subject, &it)));
+        }
+    }
+
+    fn spawn<F>(&mut self, job: impl FnOnce(Io<E>, Ticket) -> F) -> Ticket
+    where
+        F: Future<Output = Ended<E>> + Send + 'static,
+    {
+        let ticket = self.io.with(|it| {
+            it.has_news = true;
+            it.ticket()
+        });
+        self.jobs
+            .push((ticket, Box::pin(job(self.io.clone(), ticket))));
+        ticket
+    }
+
+    pub(super) fn start_upload(&mut self, documents: &dyn Documents, file: FileId) {
+        // A relay that has lost its record of the purge would accept the file.
+        if documents.is_purged(&file.document) {
+            return self.on_upload_failed(file, refusal(code::PURGED, "the document was purged"));
+        }
+        self.spawn(|io, _| async move {
+            let result = io.upload(&file).await;
+            Ended::Upload(file, result)
+        });
+    }
+
+    pub(super) fn start_check(&mut self, file: FileId) {
+        self.spawn(|io, _| async move {
+            let result = io.status(&file, Some("replicated")).await;
+            Ended::Check(file, result)
+        });
+    }
+
+    pub(super) fn run_jobs(&mut self) {
+        self.io.with(|it| it.deadline = None);
+        let (mut context, mut ended) = (Context::from_waker(Waker::noop()), Vec::new());
+        self.jobs.retain_mut(|(ticket, job)| {
+            let Poll::Ready(result) = job.as_mut().poll(&mut context) else {
+                return true;
+            };
+            ended.push((*ticket, result));
+            false
+        });
+        for (file, sent) in self.io.with(|it| take(&mut it.progress)) {
+            self.queue.progressed(&file, sent);
+            self.touch(&file.document);
+        }
+        for (ticket, result) in ended {
+            match result {
+                Ended::Upload(file, Ok(Some(change))) => {
+                    self.request(Record::Change(file, change), Sequel::EndUpload);
+                }
+                Ended::Upload(file, Ok(None)) => self.end_upload(file, Attempt::Done),
+                Ended::Upload(file, Err(error)) => self.on_upload_failed(file, error),
+                Ended::Check(file, result) => self.checked(&file, result),
+                Ended::Prefetch(name, result) => self.on_prefetched(&name, result),
+                Ended::Task(result) => self.io.emit(Command::Finished(ticket, result)),
+            }
+        }
+    }
+
+    pub(super) fn on_upload_failed(&mut self, file: FileId, error: E) {
+        if error.code() == code::OFFLINE {
+            self.end_upload(file, Attempt::Interrupted);
+        } else if error.retry() == Retry::Never {
+            self.request(Record::AbandonIfRemoved(file), Sequel::Refuse(error));
+        } else {
+            let failure = failure(&file, "remains unsent", &error);
+            self.end_upload(file, Attempt::Failed(failure));
+        }
+    }
+
+    pub(super) fn end_upload(&mut self, file: FileId, attempt: Attempt<E>) {
+        self.queue.attempted(self.now(), &file, attempt);
+        self.io.emit(Command::Release(file));
+    }
+
+    pub(super) fn checked(&mut self, file: &FileId, result: Result<RemoteStatus, E>) {
+        let state = |it: RemoteStatus| RemoteState {
+            is_stored: it.is_stored,
+            is_replicated: it.is_replicated,
+        };
+        let result = result
+            .map(state)
+            .map_err(|it| failure(file, "is not replicated", &it));
+        self.queue.checked(self.now(), file, result);
+    }
+}
