@@ -351,11 +351,12 @@ pub trait Storage: Host {
         Ok(self.find(name, owner).await?.own)
     }
 
-    /// Reads many copies of an owner after the queued writes. They may lack another client's latest changes.
+    /// Reads many copies of an owner after the queued writes. Unless `is_exact`, they may lack another client's latest changes.
     async fn read_all(
         &self,
         names: &[DocumentName],
         owner: Owner,
+        is_exact: bool,
     ) -> Result<Vec<(DocumentName, StoredCopy<Self::Records>)>, Self::Error> {
         Ok(Vec::new())
     }

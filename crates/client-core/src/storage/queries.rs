@@ -95,13 +95,19 @@ impl Store {
         &self,
         names: &[DocumentName],
         owner: Option<&str>,
+        is_exact: bool,
     ) -> Result<Vec<StoredCopy>> {
         self.commit_before_reading();
         let query = |view: &View<'_>| {
             let read = |name| StoredCopy::read(view, &CopyId::new(owner, name));
             names.iter().map(read).collect()
         };
-        self.read(Freshness::Own, query).await
+        let freshness = if is_exact {
+            Freshness::Latest
+        } else {
+            Freshness::Own
+        };
+        self.read(freshness, query).await
     }
 
     /// Reads a copy's row in a [section](super::layout), such as its journal.

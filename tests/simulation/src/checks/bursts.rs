@@ -21,8 +21,13 @@ pub(super) struct Unstored {
 
 impl World {
     pub(super) fn watch_edit(&mut self, index: usize, user: User, name: &DocumentName, dot: Dot) {
-        let is_stored = (self.devices[index].shell())
-            .is_some_and(|it| it.is_persistent(name) && it.document(name).is_some());
+        // A removal in the same event may have taken the edit with it.
+        let has_edit = |it: &Shell| {
+            it.document(name)
+                .is_some_and(|doc| doc.version().contains(dot))
+        };
+        let is_stored =
+            (self.devices[index].shell()).is_some_and(|it| it.is_persistent(name) && has_edit(it));
         if is_stored && user != User::Guest && self.monitor.setup(index).profile == Profile::Browser
         {
             let (name, made_at) = (name.clone(), self.now);

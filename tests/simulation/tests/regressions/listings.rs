@@ -290,3 +290,56 @@ fn purged_document_does_not_become_unsent_when_a_wiped_relay_denies_access() {
         6. device 0 loses power for 0 ms; wait 4000 ms",
     );
 }
+
+/// The relay's answer to the bulk edit is older than the call of `open`.
+#[test]
+fn open_waits_for_news_after_a_bulk_edit_has_opened_the_document() {
+    check(
+        "seed 6468: a workspace for each user, tokens for 3600 s, partial sync, 2 linked relays
+        device 0: Native, ann, relay 1
+        device 1: Browser, ann, relay 0, workspace, narrow window
+        1. device 1 deletes note 0; wait 0 ms
+        4. device 1 writes in note 2; wait 30 ms
+        6. device 0 erases a letter in note 3; wait 89 ms
+        7. relay 0 cannot reach the other relay for 22849 ms; wait 0 ms
+        43. device 1 writes in note 0; wait 100 ms
+        10. device 1 writes in note 2; wait 3 ms
+        11. device 0 switches to the other user; wait 54 ms
+        13. device 0 opens note 2; wait 24 ms
+        35. note 1 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 153 } like device 0; wait 0 ms
+        36. note 1 gets a Visit { is_hasty: true, is_killed: false, lifetime_ms: 1095 } like device 1; wait 600 ms
+        16. device 1 switches to the other user; wait 73 ms
+        17. device 1 writes in note 1; wait 13355 ms
+        19. device 1 loses power for 0 ms; wait 160 ms
+        37. note 1 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 173 } like device 1; wait 100 ms
+        38. note 1 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 388 } like device 0; wait 600 ms
+        39. note 1 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 1876 } like device 1; wait 100 ms
+        20. device 1 writes in note 0; wait 74 ms
+        22. device 0 opens note 0; wait 14870 ms
+        47. device 1 writes in note 1; wait 20 ms
+        48. device 1 closes note 1; wait 6046 ms
+        49. device 0 writes in note 1; wait 0 ms
+        50. device 1 updates note 1; wait 100 ms
+        51. device 1 opens note 1; wait 5 ms",
+    );
+}
+
+/// The sibling's notice is still on its way.
+#[test]
+fn bulk_edit_sees_the_copy_that_a_sibling_has_just_created() {
+    check(
+        "seed 6063: a shared workspace, tokens for 3600 s, quota Documents(1), partial sync
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Browser, ann, relay 0
+        device 2: Browser, bob, relay 0, tab of device 0
+        55. device 0 writes in note 0; wait 0 ms
+        56. device 0 opens note 0; wait 0 ms
+        3. device 0 is offline without notice for 7429 ms; wait 18939 ms
+        4. device 0 erases a letter in note 2; wait 1582 ms
+        39. device 2 opens note 0; wait 300 ms
+        14. note 1 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 213 } like device 0; wait 600 ms
+        5. device 2 writes 1500 bytes in note 1; wait 16 ms
+        6. device 2 opens note 2; wait 4 ms
+        40. device 0 updates all up to note 3; wait 187 ms",
+    );
+}

@@ -218,3 +218,19 @@ fn lost_change_is_not_set_aside_after_a_reload() {
         10. device 0 switches to the other user; wait 2286 ms",
     );
 }
+
+/// The destroy has removed the edit, so the edit is not late.
+#[test]
+fn deletion_that_a_destroy_overtakes_is_never_stored() {
+    check(
+        "seed 6057: a shared workspace, tokens for 3600 s, encrypted
+        device 0: Native, bob, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace, journal, narrow window
+        device 2: Native, ann, relay 0, workspace, narrow window
+        4. device 1 writes in note 0; wait 31 ms
+        6. relay 0 is wiped; wait 12752 ms
+        7. device 1 deletes note 0; wait 0 ms
+        20. device 1 destroys note 0; wait 10 ms
+        21. device 1 writes in note 0; wait 0 ms",
+    );
+}

@@ -204,8 +204,12 @@ impl Storage for Client {
         &self,
         names: &[DocumentName],
         owner: Owner,
+        is_exact: bool,
     ) -> Result<Vec<(DocumentName, Copy)>, Failure> {
-        let copies = (self.connected_store()?.read_all(names, owner.as_deref())).await?;
+        let copies = (self
+            .connected_store()?
+            .read_all(names, owner.as_deref(), is_exact))
+        .await?;
         // Only opening a document merges its stashed changes.
         let stashed = stashing::visible(self, owner.as_deref());
         let whole =

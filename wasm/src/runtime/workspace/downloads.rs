@@ -34,7 +34,8 @@ impl Workspace {
         let ((names, owner), workspace) = (self.start_updates(max), self.clone());
         let store = names.first().map(|_| self.client.connected_store())?;
         Some(async move {
-            let read = async { Ok::<_, Failure>(store?.read_all(&names, owner.as_deref()).await?) };
+            let read =
+                async { Ok::<_, Failure>(store?.read_all(&names, owner.as_deref(), false).await?) };
             let mut copies = read.await.unwrap_or_default().into_iter();
             let all: Vec<_> = names.into_iter().map(|it| (it, copies.next())).collect();
             workspace.begin_downloads();

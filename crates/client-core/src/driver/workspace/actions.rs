@@ -53,6 +53,10 @@ impl<S: Shell> Workspace<S> {
         task: Task,
         is_cancelled: IsCancelled<'_>,
     ) -> Result<bool, S::Error> {
+        if let Some(document) = self.client.document(name) {
+            // This call may have opened it, and a later `open` cannot rely on the answer to that.
+            document.state_mut().is_just_opened = false;
+        }
         let needs_content = matches!(task, Task::Prepare(_) | Task::Mark(..) | Task::Recover);
         if needs_content {
             self.client.note_use(name);

@@ -245,7 +245,12 @@ impl<S: Shell> Workspace<S> {
         if !wanted.is_empty() {
             let owner = self.client.setup().owner();
             let wanted: Vec<_> = wanted.into_iter().collect();
-            let read = self.client.read_all(&wanted, owner).await;
+            // A sibling tab's notice of a copy that it has just created may still be on its way.
+            let may_exist = |it: &DocumentName| {
+                !editor.is_fresh(it) && self.draft_digest(it) == Some(VersionVector::new().digest())
+            };
+            let is_exact = self.client.has_tab_link() && wanted.iter().any(may_exist);
+            let read = self.client.read_all(&wanted, owner, is_exact).await;
             for (name, copy) in read.into_iter().flatten() {
                 if self.client.prepare_check(&copy).await.is_ok() {
                     copies.insert(name, Box::new(copy));

@@ -259,7 +259,7 @@ async fn store_updates(workspace: &Workspace<Client>) -> bool {
     }
     let mut copies = Vec::new();
     if let Some(store) = client.store() {
-        copies = (store.read_all(&names, owner.as_deref()).await).unwrap_or_default();
+        copies = (store.read_all(&names, owner.as_deref(), false).await).unwrap_or_default();
     }
     let (mut changes, mut merged) = (Changes::default(), Vec::new());
     for (name, copy) in names.iter().zip(copies) {

@@ -215,8 +215,12 @@ impl io::Storage for Client {
         &self,
         names: &[DocumentName],
         owner: Owner,
+        is_exact: bool,
     ) -> Result<Vec<(DocumentName, Copy)>, Failure> {
-        let copies = (self.reader()?.read_all(names, self.user_of(&owner).owner())).await?;
+        let copies = (self
+            .reader()?
+            .read_all(names, self.user_of(&owner).owner(), is_exact))
+        .await?;
         let all = names.iter().zip(copies);
         let seen = all.map(|(name, it)| (name, self.as_seen_by_driver(name, it.for_driver(name))));
         Ok(seen.map(|it| (it.0.clone(), it.1)).collect())
