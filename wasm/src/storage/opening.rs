@@ -82,6 +82,23 @@ pub(crate) fn has_backend(setup: &Setup) -> bool {
     has_adapter(setup) || indexeddb::exists()
 }
 
+/// Whether a tab of an earlier release has stashed edits of the namespace's user, which it can do after the move.
+fn has_late_edits(setup: &Setup) -> bool {
+    let is_users = |it: &stash::Changes| it.owner.as_deref() == setup.namespace.as_deref();
+    stash::documents(&default_database(setup))
+        .iter()
+        .any(is_users)
+}
+
+/// Moves the user's copies from the default namespace, if that is due.
+pub(crate) async fn take_over_copies(target: &Database, setup: &Setup) -> Result<(), Failure> {
+    let is_urgent = setup.namespace.is_some() && has_late_edits(setup);
+    match move_source(target, setup).await? {
+        Some(source) => Ok(source.move_to(target, is_urgent).await?),
+        None => Ok(()),
+    }
+}
+
 /// The copies that a namespace has yet to take over from the default one. `None` if the move is done, or the namespace is not the user's.
 pub(crate) async fn move_source(
     target: &Database,
@@ -93,10 +110,7 @@ pub(crate) async fn move_source(
     };
     let was_done = target.read_preloaded(namespace_move::is_done) == Some(true);
     let name = default_database(setup);
-    // A tab of an earlier release can stash edits after the move.
-    let is_users = |it: &stash::Changes| it.owner.as_deref() == Some(user);
-    let has_late_edits = || stash::documents(&name).iter().any(is_users);
-    if (was_done || target.read(namespace_move::is_done).await?) && !has_late_edits() {
+    if (was_done || target.read(namespace_move::is_done).await?) && !has_late_edits(setup) {
         return Ok(None);
     }
     let database = open(&name).await?;

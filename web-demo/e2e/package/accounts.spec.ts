@@ -98,6 +98,19 @@ test("a namespace with the user's name takes over that user's copies", async ({ 
   expect([await tab.call("list", team.first), await tab.call("list", team.second)]).toEqual([[], ["inbox"]]);
 });
 
+test("a namespace also takes over what a tab without it stores afterwards", async ({ tab, newTab, team }) => {
+  const [old, own] = [await newTab(tab), { relay: team.relay.url, namespace: "user-1" }];
+  await team.relay.kill();
+  await old.open("inbox", team.first);
+  await old.write("before");
+  await tab.open("inbox", own);
+  await old.write(", after");
+  await old.reload();
+  await tab.reload();
+  await tab.open("inbox", own);
+  expect([await tab.text(), await tab.call("list", team.first)]).toEqual(["before, after", []]);
+});
+
 for (const removal of [["destroy", "diary"], ["wipe"]]) {
   test(`a tab that missed the broadcast of ${removal[0]} cannot store its copy again`, async ({ tab, newTab }) => {
     await tab.run(() => {

@@ -2,10 +2,13 @@
 //!
 //! An app that adds a namespace thus keeps its users' documents and unsent changes. Two databases share no transaction, so the
 //! copies are written first and deleted afterwards. An interrupted move is repeated on the next start.
+//!
+//! A tab that still runs the app without the namespace can store further edits. They move with the first start after that tab has closed.
 
 use std::rc::Rc;
 use std::time::Duration;
 
+use driftwood_crdt::VersionVector;
 use driftwood_sync::DocumentName;
 
 use super::adoption::Entries;
@@ -18,6 +21,7 @@ use super::layout::{
     section_range,
 };
 use super::removal::Removal;
+use super::replica_pool;
 use super::view::View;
 
 /// The most rows or copies in one transaction. A row can be a mebibyte of an attachment.
@@ -29,7 +33,7 @@ fn marker() -> Key {
 
 /// Returns whether a namespace has taken over its user's copies.
 pub fn is_done(view: &View<'_>) -> bool {
-    view.row(marker()).is_some()
+    view.row(marker()).is_some_and(|it| it.bytes().is_empty())
 }
 
 /// The sections of a user's rows that move.
@@ -49,6 +53,14 @@ pub struct Source {
     pub documents: Vec<DocumentName>,
     /// Those, and the copies that only record an origin.
     copies: Vec<CopyId>,
+    /// The versions of the copies.
+    versions: Vec<VersionVector>,
+}
+
+fn versions(view: &View<'_>, user: &str) -> Vec<VersionVector> {
+    let mut all = Vec::new();
+    Head::scan(view, Some(user), "", &mut |_, head| all.push(head.version));
+    all
 }
 
 impl Source {
@@ -63,14 +75,15 @@ impl Source {
                 copies.push(CopyId::new(Some(user), &name));
                 documents.extend(head.metadata.map(|_| name));
             });
-            (documents, copies)
+            (documents, copies, versions(view, user))
         };
-        let (documents, copies) = database.read(query).await?;
+        let (documents, copies, versions) = database.read(query).await?;
         Ok(Self {
             database,
             user: user.into(),
             documents,
             copies,
+            versions,
         })
     }
 
@@ -114,12 +127,17 @@ impl Source {
         Ok(Some((removal, unsent)))
     }
 
-    /// Moves the copies, and records that in the target.
+    /// Moves the copies, and records that in the target. Unless `is_urgent`, a second move waits until the source is unused.
     ///
     /// # Errors
     /// The failure of either backend. The copies then stay where they are.
-    pub async fn move_to(&self, target: &Database) -> Result<()> {
-        if !self.documents.is_empty() {
+    pub async fn move_to(&self, target: &Database, is_urgent: bool) -> Result<()> {
+        let is_in_use = replica_pool::is_in_use(&self.database).await?;
+        if is_in_use && !is_urgent && target.read(|view| view.row(marker()).is_some()).await? {
+            return Ok(());
+        }
+        // What a tab stores after a move has no metadata, so it is among the copies but not the documents.
+        if !self.copies.is_empty() {
             let user = &*self.user;
             let shared = [
                 (KEY_HISTORY, &[][..]),
@@ -140,10 +158,23 @@ impl Source {
             }
             let mut deletion = self.deletion_of_all();
             deletion.rewrite = Rewrite::Erasure;
-            self.database.update(move |_| Ok(deletion.clone())).await?;
+            // If a tab has stored an edit meanwhile, everything stays for the next move.
+            let (user, copied) = (Rc::clone(&self.user), self.versions.clone());
+            let delete = move |view: &View<'_>| {
+                let is_unchanged = versions(view, &user) == copied;
+                Ok(if is_unchanged {
+                    deletion.clone()
+                } else {
+                    Changes::default()
+                })
+            };
+            self.database.update(delete).await?;
         }
         let mut done = Changes::default();
-        done.set_row(marker(), Some([][..].into()));
+        let is_empty = |view: &View<'_>| versions(view, &self.user).is_empty();
+        let is_final = !is_in_use && self.database.read(is_empty).await?;
+        let rest: &[u8] = if is_final { &[] } else { b"partly" };
+        done.set_row(marker(), Some(rest.into()));
         target.write(&done, None, Duration::ZERO).await
     }
 

@@ -123,6 +123,19 @@ fn key(database: &Database, replica: ReplicaId) -> Key {
     Key::new(&[&section(database), &replica.to_string()])
 }
 
+/// Returns whether a client holds an ID of the pool.
+pub(super) async fn is_in_use(database: &Database) -> Result<bool> {
+    for replica in ids(database).await? {
+        if matches!(
+            database.backend.try_lock(&lock_name(replica)).await,
+            LockResult::Busy
+        ) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Returns the name of an ID's lock.
 pub fn lock_name(replica: ReplicaId) -> String {
     String::from("dw:") + &replica.to_string()

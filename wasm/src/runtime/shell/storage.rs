@@ -131,10 +131,8 @@ impl Storage for Client {
         })?;
         let setup = self.setup();
         // A client without a relay leaves the move to a later one. After a failure, the next start tries again.
-        if !setup.relays.is_empty()
-            && let Ok(Some(source)) = opening::move_source(&database, &setup).await
-        {
-            let _ = source.move_to(&database).await;
+        if !setup.relays.is_empty() {
+            let _ = opening::take_over_copies(&database, &setup).await;
         }
         let weak = self.weak();
         let emit = move |event| {
