@@ -391,8 +391,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "firefox",
-        about: "the storage, tab, focus and typing tests of `e2e` again, in Firefox",
-        tier: Tier::Full,
+        about: "the storage, tab and account tests of `e2e` again in Firefox, and at full scale those of focus and typing",
         needs: &["gecko", "binaries", "page"],
         run: runners::firefox,
         suites: Some(tally::playwright),
