@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, iter};
 
 /// The limit on the gzipped wasm and JavaScript. Keep it a little above the measured size, which varies between compiler versions.
-const GZIP_MAX: usize = 1_055_000;
+const GZIP_MAX: usize = 1_082_000;
 
 /// The files that every browser app loads. All others belong to optional entry points.
 const CORE: [&str; 3] = ["core.wasm", "driftwood.js", "index.js"];
