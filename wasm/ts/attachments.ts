@@ -14,9 +14,9 @@ function attachmentsOf(doc: unknown): DocumentAttachments {
 }
 
 /**
- * Downloads attachments for offline use. Without `refs`, it downloads those that the relay holds for the document. A referenced
- * file that the relay lacks causes an `ATTACHMENT_MISSING` warning, unless `wait: true` makes the call wait for its upload.
- * It waits and rejects as {@link Doc.attachment} does, and also rejects with `STORAGE_FULL`.
+ * Downloads attachments for offline use. It waits and rejects as {@link Doc.attachment} does, and also rejects with `STORAGE_FULL`.
+ * Without `refs`, it downloads those that the relay holds for the document. Any other referenced file then causes an
+ * `ATTACHMENT_MISSING` warning, unless `wait: true` makes the call wait for its upload.
  */
 export async function prefetchAttachments(
   doc: Pick<Doc, "attach">,

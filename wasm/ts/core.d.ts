@@ -212,12 +212,13 @@ export class RawTransfers {
   complete(ticket: number, answer: TransferAnswer): void;
   recorded(document: string, answer: TransferAnswer): void;
   reportToAll(event: "retry" | "retryPrefetches" | "rescan" | "observe" | "lost"): void;
-  report(event: "open" | "close" | "reload" | "prefetch" | "late" | "references", document: string, data: readonly unknown[]): void;
+  report(event: "open" | "close" | "reload" | "prefetch" | "endPrefetch" | "late" | "references", document: string, data: readonly unknown[]): void;
   review(document: RawDocument): [sha256: string, size: number][];
   start(task: TransferTask): number;
   cancel(ticket: number): void;
   wait(document: string, level: 0 | 1 | 2): number | undefined | TransferError;
   status(document: string): FileStatus;
+  prefetching(): string[];
   isScanning(): boolean;
   outcome(workspace: RawWorkspace): FilesOutcome;
 }

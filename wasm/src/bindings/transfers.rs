@@ -118,6 +118,7 @@ impl RawTransfers {
             "close" => machine.close(&name),
             "reload" => machine.reload(&name),
             "prefetch" => machine.prefetch(name),
+            "endPrefetch" => machine.cancel_prefetch(&name),
             "late" => {
                 machine.queue_again(&name, data.iter().map(|it| messages::text(&it)).collect())
             }
@@ -196,6 +197,14 @@ impl RawTransfers {
             is_recording: self.machine.is_recording(&name),
             is_uploading: self.machine.is_uploading(&name),
         })
+    }
+
+    /// See [`Transfers::prefetching`].
+    pub fn prefetching(&self) -> Array {
+        self.machine
+            .prefetching()
+            .map(|it| JsValue::from(it.as_str()))
+            .collect()
     }
 
     /// See [`Transfers::is_scanning`].

@@ -17,7 +17,7 @@ import { fileCipher, type FileContent, plainFileError, SEALED_FORMAT } from "./s
 import { AttachmentStore, type FileId, isComplete, isUnsent, PART_BYTES } from "./store.js";
 import type { Owner } from "./table.js";
 import { finishCopies, SaveTracker } from "./tracker.js";
-import { type Uploader, uploaderOf } from "./uploader.js";
+import { interruptUploads, type Uploader, uploaderOf } from "./uploader.js";
 
 /** What attachments need from their document. */
 export interface Host {
@@ -101,6 +101,7 @@ export class DocumentAttachments {
   async #storedBlob(id: FileId, type: string, options: AttachmentOptions): Promise<Blob> {
     const { client, machine } = this.#uploader;
     let content: Blob | undefined;
+    await this.#copied();
     const task = { ...this.#task("download", options), ...id };
     const hooks: TaskOptions = {
       signal: options.signal,
@@ -121,6 +122,13 @@ export class DocumentAttachments {
     return new Blob([content!], { type });
   }
 
+  /** Waits for the files of the references that were just copied from other documents on this device. */
+  async #copied(): Promise<void> {
+    // Asking the module would commit a running transaction.
+    if (this.host.session.inTransaction) await Promise.resolve();
+    await this.#tracker.savedLocally()?.catch(() => undefined);
+  }
+
   #task(kind: TransferTask["kind"], { wait = true }: AttachmentOptions = {}): TransferTask {
     this.#checkOpen();
     return { kind, document: this.host.name, wait };
@@ -137,6 +145,7 @@ export class DocumentAttachments {
     if (refs !== undefined && !(Symbol.iterator in Object(refs)))
       throw new DriftwoodError("INVALID_ARGUMENT", "refs must be an array of attachment references");
     if (this.#checkOpen().state === "local" && refs === undefined) return;
+    await this.#copied();
     const files = (refs === undefined ? await this.#allFiles(options) : this.#transferable([...refs])).map(checkedRef);
     const total = files.reduce((sum, { size }) => sum + size, 0);
     let received = 0;
@@ -206,9 +215,10 @@ export class DocumentAttachments {
 
   async discard(ref: AttachmentRef): Promise<void> {
     const { sha256 } = checkedRef(ref);
-    this.#checkOpen();
+    const { namespace } = this.#checkOpen();
     await finishCopies();
     await this.#store.delete((_, other) => other === sha256);
+    interruptUploads(namespace, this.host.name, sha256);
     await this.#uploader.reload(this.host.name);
   }
 

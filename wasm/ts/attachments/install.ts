@@ -5,7 +5,7 @@ import { memoryTables } from "./memory-table.js";
 import { forgetCopies } from "./records.js";
 import { AttachmentStore, readOutbox } from "./store.js";
 import { finishCopies } from "./tracker.js";
-import { uploaderOf } from "./uploader.js";
+import { interruptUploads, uploaderOf } from "./uploader.js";
 import { WorkspaceAttachments } from "./workspace.js";
 
 /** Connects attachments to the core. Calling it again changes nothing. */
@@ -23,6 +23,7 @@ export function installAttachments(): void {
   attachmentHooks.remove = async (setup, document) => {
     removeCopyNotes(setup, document);
     forgetCopies(setup.namespace, document);
+    interruptUploads(setup.namespace, document);
     for (const table of memoryTables(setup)) {
       if (document === undefined) table.clear();
       else

@@ -54,7 +54,22 @@ export interface WorkspaceObserver {
 /** A running attempt to upload a file. */
 interface Claim extends Route {
   readonly store: AttachmentStore;
+  readonly sha256: string;
   readonly release: () => void;
+  /** Whether its file may have been deleted, which ends its request. */
+  isInterrupted?: boolean;
+}
+
+/** The running attempts of all clients, each with its namespace. */
+const attempts = new Map<Claim, string | undefined>();
+
+/** Ends the requests for files that are deleted. A stalled one would otherwise keep its client running. */
+export function interruptUploads(namespace: string | undefined, document?: string, sha256?: string): void {
+  for (const [claim, own] of attempts)
+    claim.isInterrupted ||=
+      own === namespace &&
+      claim.store.document === (document ?? claim.store.document) &&
+      claim.sha256 === (sha256 ?? claim.sha256);
 }
 
 const uploaders = new WeakMap<RawClient, Uploader>();
@@ -174,6 +189,16 @@ export class Uploader {
     this.machine.update((raw) => raw.report("close", document, []));
   }
 
+  /** Unregisters a workspace, and ends the downloads that only it has wanted. */
+  closeWorkspace(workspace: WorkspaceObserver): void {
+    this.workspaces.delete(workspace);
+    const unwanted = this.machine
+      .ask((raw) => raw.prefetching())
+      .filter((document) => this.#keeperOf(document) === undefined);
+    if (unwanted.length > 0)
+      this.machine.update((raw) => unwanted.forEach((document) => raw.report("endPrefetch", document, [])));
+  }
+
   /** Compares a document's files with its references. */
   review(document: RawDocument, store: AttachmentStore): void {
     const added = this.machine.ask((raw) => raw.review(document));
@@ -269,8 +294,7 @@ export class Uploader {
       case "evict":
         return complete(this.#evict(this.records.storeOf(document), value as string[], requeues === 1));
       case "release":
-        this.#claims.get(sha256 + document)?.release();
-        return void this.#claims.delete(sha256 + document);
+        return this.#release(sha256 + document);
       case "ended":
         return this.#ended(document, sha256, value as string);
       case "references": {
@@ -298,7 +322,15 @@ export class Uploader {
     if (source === undefined) return ["file"];
     const { store } = source;
     const released = new Promise<void>((release) => {
-      this.#claims.set(sha256 + document, { ...source, release, progressed: () => this.#progressed.notify() });
+      const claim: Claim = {
+        store,
+        sha256,
+        release,
+        connection: () => (claim.isInterrupted ? undefined : source.connection()),
+        progressed: () => this.#progressed.notify(),
+      };
+      this.#claims.set(sha256 + document, claim);
+      attempts.set(claim, this.client.info()?.namespace);
     });
     await new Promise<void>((locked) => {
       inOneTab(`dw-upload:${sha256}:${document}`, () => (locked(), released)).catch(reportUncaught);
@@ -323,6 +355,16 @@ export class Uploader {
       file = await store.file(sha256);
     }
     return ["file", file && { ...file, sha256 }];
+  }
+
+  #release(key: string): void {
+    const claim = this.#claims.get(key);
+    if (claim === undefined) return;
+    claim.release();
+    this.#claims.delete(key);
+    attempts.delete(claim);
+    // The next listing shows whether the file is still there.
+    if (claim.isInterrupted) this.machine.update((raw) => raw.reportToAll("rescan"));
   }
 
   async #evict(store: AttachmentStore, kept: readonly string[], requeues: boolean): Promise<TransferAnswer> {

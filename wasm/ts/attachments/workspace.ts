@@ -74,6 +74,7 @@ export class WorkspaceAttachments implements WorkspaceObserver {
     const { table, client } = this.#uploader;
     return this.#uploader.whileBusy(async () => {
       const owner = ownerOfClient(client.info());
+      this.#uploader.machine.update((raw) => raw.report("endPrefetch", document, []));
       if (!(await new AttachmentStore(table, document, () => owner).removeReferences())) return;
       await this.#uploader.reload(document);
       this.retry();
@@ -117,7 +118,7 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   }
 
   close(): void {
-    this.#uploader.workspaces.delete(this);
+    this.#uploader.closeWorkspace(this);
   }
 
   queueChanged(): void {

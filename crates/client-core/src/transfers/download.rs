@@ -13,7 +13,7 @@ use crate::code;
 const PART_BYTES: u64 = 1 << 20;
 
 /// The most download requests that run at one time.
-const REQUESTS_MAX: usize = 4;
+pub(super) const REQUESTS_MAX: usize = 4;
 
 impl<E: TransferError> Io<E> {
     /// Lists the relay's files of a document.
@@ -99,7 +99,7 @@ impl<E: TransferError> Download<E> {
     pub(super) async fn verified(&self) -> Result<Answer, E> {
         for _ in 0..2 {
             self.fetch().await?;
-            if self.is_intact().await? {
+            if self.has_hash().await? || self.is_intact(false).await? {
                 return Ok(Answer::Done);
             }
         }
@@ -113,9 +113,15 @@ impl<E: TransferError> Download<E> {
         ))
     }
 
-    /// Verifies the local copy. A damaged one is deleted, unless it is the only copy.
-    async fn is_intact(&self) -> Result<bool, E> {
-        let has_hash = answer!(Flag, self.io.work(Work::Verify(self.file.clone())).await?);
+    async fn has_hash(&self) -> Result<bool, E> {
+        Ok(answer!(
+            Flag,
+            self.io.work(Work::Verify(self.file.clone())).await?
+        ))
+    }
+
+    /// Returns whether the local copy can be used. A damaged one is deleted, unless it is the only copy.
+    async fn is_intact(&self, has_hash: bool) -> Result<bool, E> {
         match self.stored().await? {
             None => Ok(false),
             Some(stored) if has_hash && stored.size == self.size => Ok(true),
@@ -132,13 +138,14 @@ impl<E: TransferError> Download<E> {
     /// Makes sure that the store has a complete file of the right size.
     pub(super) async fn fetch(&self) -> Result<(), E> {
         if let Some(stored) = self.stored().await?
-            && (stored.size == self.size || self.is_intact().await?)
+            && (stored.size == self.size || self.is_intact(self.has_hash().await?).await?)
         {
             return Ok(());
         }
         // Parts are not fsynced, so those of an earlier run may have been damaged by a crash.
-        let mut may_restart = self.received().await?.is_some_and(|it| it > 0);
+        let mut may_restart = None;
         while let Some(received) = self.received().await? {
+            let may_restart = may_restart.get_or_insert(received > 0);
             let (file, size) = (self.file.clone(), self.size);
             if received < size {
                 let end = self.next_part().await?;
@@ -150,8 +157,10 @@ impl<E: TransferError> Download<E> {
             if size == 0 {
                 self.append(0, Vec::new()).await?;
             }
-            let is_valid = answer!(Flag, self.io.work(Work::Complete { file, size }).await?);
-            if !is_valid && !take(&mut may_restart) {
+            if answer!(Flag, self.io.work(Work::Complete { file, size }).await?) {
+                break;
+            }
+            if !take(may_restart) {
                 return Err(self.mismatch());
             }
         }
@@ -226,6 +235,9 @@ impl<E: TransferError> Download<E> {
         // A file has one request at a time, so concurrent callers do not download a part twice.
         io.until(|it| {
             let is_free = it.receiving.len() < REQUESTS_MAX && !it.receiving.contains(&file);
+            if !is_free {
+                it.queued.push_back(it.polled);
+            }
             is_free.then(|| it.receiving.push(file.clone()))
         })
         .await;

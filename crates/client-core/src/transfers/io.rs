@@ -1,6 +1,6 @@
 //! Lets a transfer be written as an `async fn`, although nothing here does IO.
 //!
-//! Each `await` leaves a command for the shell, or a deadline. The machine polls its transfers again after every event, so no
+//! Each `await` leaves a command for the shell, or a deadline. The machine polls a transfer again when that has ended, so no
 //! executor and no waker is involved.
 
 use std::collections::VecDeque;
@@ -33,7 +33,8 @@ macro_rules! answer {
 }
 pub(super) use answer;
 
-type Slot<E> = Option<Box<Result<Answer, E>>>;
+/// The transfer that awaits a command, and the result once that has arrived.
+type Slot<E> = (Ticket, Option<Box<Result<Answer, E>>>);
 
 /// What the machine and its transfers share.
 pub(super) struct Shared<E> {
@@ -42,6 +43,13 @@ pub(super) struct Shared<E> {
     pub(super) deadline: Option<Time>,
     /// Whether something has happened since the transfers were last polled.
     pub(super) has_news: bool,
+    /// Whether that concerns all transfers, and otherwise those that it concerns.
+    pub(super) wakes_all: bool,
+    pub(super) woken: Vec<Ticket>,
+    /// The transfer that is being polled.
+    pub(super) polled: Ticket,
+    /// The downloads that wait for another's request to end.
+    pub(super) queued: VecDeque<Ticket>,
     pub(super) commands: VecDeque<Command<E>>,
     pub(super) link: Link<E>,
     /// How often the link or its token has changed, and how often the link was lost.
@@ -54,7 +62,7 @@ pub(super) struct Shared<E> {
     pub(super) progress: Vec<(FileId, u64)>,
     /// The files of which a part is being downloaded.
     pub(super) receiving: Vec<FileId>,
-    /// The commands that are awaited, each with its result once that has arrived.
+
     pub(super) answers: BTreeMap<Ticket, Slot<E>>,
     last_ticket: u64,
 }
@@ -67,9 +75,19 @@ impl<E> Shared<E> {
 
     pub(super) fn set_link(&mut self, link: Link<E>) {
         self.limits.take_if(|_| matches!(link, Link::Absent));
-        (self.link, self.has_news) = (link, true);
+        self.link = link;
+        self.wake_all();
         self.changes += 1;
         self.losses += u64::from(!self.is_reachable());
+    }
+
+    pub(super) fn wake(&mut self, transfer: Ticket) {
+        self.woken.push(transfer);
+        self.has_news = true;
+    }
+
+    pub(super) fn wake_all(&mut self) {
+        (self.wakes_all, self.has_news) = (true, true);
     }
 
     fn is_reachable(&self) -> bool {
@@ -96,6 +114,10 @@ impl<E: TransferError> Io<E> {
             now: Time::default(),
             deadline: None,
             has_news: false,
+            wakes_all: false,
+            woken: Vec::new(),
+            polled: Ticket(0),
+            queued: VecDeque::new(),
             commands: VecDeque::new(),
             link: Link::Absent,
             changes: 0,
@@ -141,16 +163,16 @@ impl<E: TransferError> Io<E> {
         let (ticket, losses) = self.with(|it| (it.ticket(), it.losses));
         let command = command(ticket);
         let is_request = matches!(command, Command::Request(..));
-        self.with(|it| it.answers.insert(ticket, None));
+        self.with(|it| it.answers.insert(ticket, (it.polled, None)));
         self.emit(command);
         let _abort = OnDrop(|| {
-            if matches!(self.with(|it| it.answers.remove(&ticket)), Some(None)) && is_request {
+            if matches!(self.with(|it| it.answers.remove(&ticket)), Some((_, None))) && is_request {
                 self.emit(Command::Abort(ticket));
             }
         });
         self.until(|it| match it.answers.get(&ticket) {
             _ if is_request && it.losses != losses => Some(Err(offline())),
-            Some(Some(_)) => it.answers.remove(&ticket).flatten().map(|it| *it),
+            Some((_, Some(_))) => it.answers.remove(&ticket)?.1.map(|it| *it),
             _ => None,
         })
         .await

@@ -11,7 +11,7 @@ use driftwood_crdt::VersionVector;
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_sync::{DocumentName, ErrorCode, Level, Time};
 
-use self::jobs::Job;
+use self::jobs::{Job, Prefetch};
 use super::io::Io;
 use super::records::{Lane, Sequel};
 use super::{Answer, Change, Command, Link, Record, Records, Ticket, TransferError, refusal};
@@ -58,7 +58,7 @@ enum Scan {
 pub struct Transfers<E> {
     queue: Queue<E>,
     io: Io<E>,
-    jobs: Vec<(Ticket, Job<E>)>,
+    jobs: BTreeMap<Ticket, Job<E>>,
     lanes: BTreeMap<Option<DocumentName>, Box<Lane<E>>>,
     /// The uploads that the next [`Self::advance`] starts.
     due: Vec<FileId>,
@@ -74,8 +74,7 @@ pub struct Transfers<E> {
     unrecorded: Vec<(FileId, u64, E)>,
     /// The waits that begin once the records of their document are current.
     deferred: Vec<(u32, DocumentName, Level)>,
-    /// The running prefetches, each with its number of unfinished files and its failure.
-    prefetches: Vec<(DocumentName, usize, Option<E>)>,
+    prefetches: Vec<Prefetch<E>>,
     /// Whether the stored files must still be made unsent, because the relay has lost data.
     has_lost_data: bool,
     /// The listing of the outbox that is due, and the one that is running.
@@ -98,7 +97,7 @@ impl<E: TransferError> Transfers<E> {
         Self {
             queue: Queue::default(),
             io: Io::new(),
-            jobs: Vec::new(),
+            jobs: BTreeMap::new(),
             lanes: BTreeMap::new(),
             due: Vec::new(),
             open: BTreeSet::new(),
@@ -128,7 +127,9 @@ impl<E: TransferError> Transfers<E> {
     ) {
         let is_online = self.io.with(|it| {
             it.now = now;
-            it.has_news |= it.deadline.is_some_and(|due| due <= now);
+            if it.deadline.is_some_and(|due| due <= now) {
+                it.wake_all();
+            }
             matches!(it.link, Link::Online)
         });
         self.end_scan(syncs);
@@ -187,8 +188,10 @@ impl<E: TransferError> Transfers<E> {
     /// Answers [`Command::Request`] or [`Command::Work`].
     pub fn complete(&mut self, ticket: Ticket, result: Result<Answer, E>) {
         self.io.with(|it| {
-            if let Some(answer) = it.answers.get_mut(&ticket) {
-                (*answer, it.has_news) = (Some(Box::new(result)), true);
+            if let Some((transfer, answer)) = it.answers.get_mut(&ticket) {
+                let transfer = *transfer;
+                *answer = Some(Box::new(result));
+                it.wake(transfer);
             }
         });
     }
@@ -287,7 +290,7 @@ impl<E: TransferError> Transfers<E> {
                     self.request(Record::Change(file, Change::Reference(it)), Sequel::None);
                 }
                 Queued::Prefetch(name) => {
-                    self.prefetches.push((name.clone(), 0, None));
+                    self.prefetches.push(Prefetch::new(name.clone()));
                     self.io.emit(Command::ReadReferences(name));
                 }
                 Queued::Resolve(number, verdict) => {

@@ -47,6 +47,16 @@ impl Engine {
         }
     }
 
+    pub(super) fn cancel_unwanted_prefetches(&mut self) {
+        let machine = &mut self.attachments.machine;
+        let running: Vec<_> = machine.prefetching().cloned().collect();
+        for name in running {
+            if !self.workspaces.keeps_attachments_of(&name) {
+                machine.cancel_prefetch(&name);
+            }
+        }
+    }
+
     /// Offers the stored files to a relay that has lost data, without the erased ones.
     pub(super) fn refill_attachments(&mut self) {
         let renewed = self

@@ -101,6 +101,7 @@ impl Engine {
             self.store_listings(true);
             self.workspaces.open.remove(prefix);
             driver.close();
+            self.cancel_unwanted_prefetches();
         }
     }
 

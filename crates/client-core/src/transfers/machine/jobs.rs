@@ -10,8 +10,8 @@ use driftwood_sync::DocumentName;
 use super::{Documents, Transfers, describe, failure};
 use crate::attachments::{Attempt, FileId, References, RemoteState, Retry};
 use crate::code;
-use crate::transfers::download::Download;
-use crate::transfers::io::Io;
+use crate::transfers::download::{Download, REQUESTS_MAX};
+use crate::transfers::io::{Io, Shared};
 use crate::transfers::records::Sequel;
 use crate::transfers::{
     Answer, Change, Command, Record, RemoteStatus, Task, Ticket, TransferError, Wait, refusal,
@@ -28,6 +28,26 @@ pub(super) enum Ended<E> {
 }
 
 pub(super) type Job<E> = Pin<Box<dyn Future<Output = Ended<E>> + Send>>;
+
+/// The running download of a document's files for offline use.
+pub(super) struct Prefetch<E> {
+    document: DocumentName,
+    /// One transfer for each file, once the references are read, and the number that have not ended.
+    transfers: Vec<Ticket>,
+    running: usize,
+    failure: Option<E>,
+}
+
+impl<E> Prefetch<E> {
+    pub(super) fn new(document: DocumentName) -> Self {
+        Self {
+            document,
+            transfers: Vec::new(),
+            running: 0,
+            failure: None,
+        }
+    }
+}
 
 impl<E: TransferError> Transfers<E> {
     /// Starts a call of the app.
@@ -55,18 +75,44 @@ impl<E: TransferError> Transfers<E> {
 
     /// Abandons a task. A later download resumes from the stored parts.
     pub fn cancel(&mut self, task: Ticket) {
-        self.jobs.retain(|it| it.0 != task);
+        self.jobs.remove(&task);
+        // The deadline may be that of its pause.
+        self.io.with(|it| it.deadline.map(|_| it.wake_all()));
+    }
+
+    /// Returns the documents whose files are being prefetched.
+    pub fn prefetching(&self) -> impl Iterator<Item = &DocumentName> {
+        self.prefetches.iter().map(|it| &it.document)
+    }
+
+    /// Abandons a running prefetch, because the document's files are no longer kept.
+    pub fn cancel_prefetch(&mut self, name: &DocumentName) {
+        if let Some(index) = self.prefetch_of(name) {
+            for transfer in self.prefetches.swap_remove(index).transfers {
+                self.cancel(transfer);
+            }
+            self.queue.prefetched(name, None);
+        }
+    }
+
+    fn prefetch_of(&self, name: &DocumentName) -> Option<usize> {
+        self.prefetching().position(|it| it == name)
     }
 
     /// Answers [`Command::ReadReferences`]. The files are downloaded without waiting for missing ones.
     pub fn references_read(&mut self, name: &DocumentName, references: Result<References, E>) {
-        if let Some(prefetch) = self.prefetches.iter_mut().find(|it| it.0 == *name) {
-            prefetch.1 = 1 + references.as_ref().map_or(0, References::len);
-        }
+        // The prefetch that has asked may have been cancelled.
+        let Some(index) = self
+            .prefetch_of(name)
+            .filter(|it| self.prefetches[*it].running == 0)
+        else {
+            return;
+        };
+        self.prefetches[index].running = 1 + references.as_ref().map_or(0, References::len);
         for (sha256, size) in references.iter().flatten() {
             let (document, sha256, size) = (name.clone(), sha256.clone(), *size);
             let file = FileId { document, sha256 };
-            self.spawn(|io, _| async move {
+            let transfer = self.spawn(|io, _| async move {
                 let download = Download {
                     io,
                     file,
@@ -77,16 +123,21 @@ impl<E: TransferError> Transfers<E> {
                 let result = download.fetch().await;
                 Ended::Prefetch(download.file.document, result)
             });
+            self.prefetches[index].transfers.push(transfer);
         }
         self.on_prefetched(name, references.map(drop));
     }
 
     /// A prefetch reports any other failure in preference to a missing file.
     fn on_prefetched(&mut self, name: &DocumentName, result: Result<(), E>) {
-        let Some(index) = self.prefetches.iter().position(|it| it.0 == *name) else {
+        let Some(index) = self.prefetch_of(name) else {
             return;
         };
-        let (_, running, first) = &mut self.prefetches[index];
+        let Prefetch {
+            running,
+            failure: first,
+            ..
+        } = &mut self.prefetches[index];
         // The shell refuses further parts once no workspace keeps the files.
         if let Some(error) = result.err().filter(|it| it.code() != code::CLOSED)
             && first
@@ -98,7 +149,7 @@ impl<E: TransferError> Transfers<E> {
         *running -= 1;
         if *running == 0 {
             let subject = format!("an attachment of \"{name}\" was not downloaded");
-            let failure = self.prefetches.swap_remove(index).2;
+            let failure = self.prefetches.swap_remove(index).failure;
             self.queue
                 .prefetched(name, failure.map(|it| describe(&subject, &it)));
         }
@@ -108,12 +159,10 @@ impl<E: TransferError> Transfers<E> {
     where
         F: Future<Output = Ended<E>> + Send + 'static,
     {
-        let ticket = self.io.with(|it| {
-            it.has_news = true;
-            it.ticket()
-        });
+        let ticket = self.io.with(Shared::ticket);
+        self.io.with(|it| it.wake(ticket));
         self.jobs
-            .push((ticket, Box::pin(job(self.io.clone(), ticket))));
+            .insert(ticket, Box::pin(job(self.io.clone(), ticket)));
         ticket
     }
 
@@ -136,15 +185,26 @@ impl<E: TransferError> Transfers<E> {
     }
 
     pub(super) fn run_jobs(&mut self) {
-        self.io.with(|it| it.deadline = None);
-        let (mut context, mut ended) = (Context::from_waker(Waker::noop()), Vec::new());
-        self.jobs.retain_mut(|(ticket, job)| {
-            let Poll::Ready(result) = job.as_mut().poll(&mut context) else {
-                return true;
+        let mut woken = self.io.with(|it| take(&mut it.woken));
+        if self.io.with(|it| take(&mut it.wakes_all)) {
+            woken = self.jobs.keys().copied().collect();
+            self.io
+                .with(|it| (it.deadline, it.queued) = Default::default());
+        }
+        let mut ended = Vec::new();
+        for ticket in woken {
+            self.run_job(ticket, &mut ended);
+        }
+        // Thousands of downloads can be queued, so they are polled only while a request can start.
+        for _ in 0..self.io.with(|it| it.queued.len()) {
+            let next = |it: &mut Shared<E>| {
+                (it.receiving.len() < REQUESTS_MAX).then(|| it.queued.pop_front())?
             };
-            ended.push((*ticket, result));
-            false
-        });
+            let Some(ticket) = self.io.with(next) else {
+                break;
+            };
+            self.run_job(ticket, &mut ended);
+        }
         for (file, sent) in self.io.with(|it| take(&mut it.progress)) {
             self.queue.progressed(&file, sent);
             self.touch(&file.document);
@@ -160,6 +220,16 @@ impl<E: TransferError> Transfers<E> {
                 Ended::Prefetch(name, result) => self.on_prefetched(&name, result),
                 Ended::Task(result) => self.io.emit(Command::Finished(ticket, result)),
             }
+        }
+    }
+
+    fn run_job(&mut self, ticket: Ticket, ended: &mut Vec<(Ticket, Ended<E>)>) {
+        self.io.with(|it| it.polled = ticket);
+        if let Some(job) = self.jobs.get_mut(&ticket)
+            && let Poll::Ready(result) = job.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+        {
+            self.jobs.remove(&ticket);
+            ended.push((ticket, result));
         }
     }
 
