@@ -285,14 +285,7 @@ pub(super) fn end_to_end(workspace: &Workspace) -> Result<()> {
 pub(super) fn firefox(workspace: &Workspace) -> Result<()> {
     let firefox = browser::FIREFOX.find()?;
     let mut test = end_to_end_tests(workspace);
-    test.args([
-        "--",
-        "e2e/offline.spec",
-        "e2e/reload.spec",
-        "e2e/tabs.spec",
-        "package/accounts",
-        "package/bursts",
-    ]);
+    test.args(["--", "package/accounts", "package/bursts"]);
     if system::is_full_scale() {
         test.args([
             "fields",

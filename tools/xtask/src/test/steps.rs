@@ -391,7 +391,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "firefox",
-        about: "the storage, tab and account tests of `e2e` again in Firefox, and at full scale those of focus and typing",
+        about: "the package's tests of accounts and bursts again in Firefox, and at full scale the demo's of storage, tabs and typing",
         needs: &["gecko", "binaries", "page"],
         run: runners::firefox,
         suites: Some(tally::playwright),
