@@ -120,7 +120,7 @@ impl RawTransfers {
             "prefetch" => machine.prefetch(name),
             "endPrefetch" => machine.cancel_prefetch(&name),
             "late" => {
-                machine.queue_again(&name, data.iter().map(|it| messages::text(&it)).collect())
+                machine.queue_again(&name, data.iter().map(|it| messages::text(&it)).collect());
             }
             _ => machine.references_read(&name, messages::references(data)),
         }
