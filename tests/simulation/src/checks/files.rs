@@ -1,7 +1,7 @@
 //! Checks the promises for attachments.
 
-use driftwood_client_core::attachments::{FileId, FileState, Reference, references};
-use driftwood_crdt::{Doc, Dot, ReplicaId};
+use driftwood_client_core::attachments::{FileId, FileState, Reference};
+use driftwood_crdt::{Dot, ReplicaId};
 use driftwood_relay::simulation::sha256;
 use driftwood_sync::{DocumentName, Level, Right};
 
@@ -67,11 +67,6 @@ impl World {
             .files(name)
             .filter(|(_, it)| it.reference != Reference::Removed)
         {
-            // A document that could not read its copy makes no claim about a file that only this copy refers to.
-            let refers = |doc: &Doc| references(doc).contains_key(&id.sha256);
-            let is_loaded =
-                shell.is_persistent(name) || shell.document(name).is_some_and(|it| refers(&it));
-            let is_saved = |level| is_loaded && is_saved(level);
             let holders = self.servers.iter();
             if holders.filter(|it| it.files.has_held.contains(id)).count() < 2
                 && !file.is_downloaded

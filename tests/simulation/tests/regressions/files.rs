@@ -101,3 +101,20 @@ fn freed_file_is_uploaded_again_after_a_full_disk_and_a_power_cut() {
         6. device 0 loses power for 5 ms; wait 20000 ms",
     );
 }
+
+/// The document ran in memory and got the reference from the relay, so it claimed a file that only its unreadable disk held.
+#[test]
+fn a_lost_file_on_a_failing_disk_is_not_saved() {
+    check(
+        "seed 114: a shared workspace, tokens for 3600 s, history
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace
+        device 2: Browser, ann, relay 0
+        8. device 1 attaches a file to note 0; wait 290 ms
+        11. device 1 has a failing disk for 60000 ms; wait 0 ms
+        12. device 2 has its clock off by -2592000 s; wait 100 ms
+        13. relay 0 is wiped; wait 172 ms
+        14. device 1 opens note 0; wait 143 ms
+        40. device 0 erases secret 0 in note 1; wait 12000 ms",
+    );
+}

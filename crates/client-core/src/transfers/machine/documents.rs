@@ -184,9 +184,7 @@ impl<E: TransferError> Transfers<E> {
         if level == Level::Local {
             return Ok(false);
         }
-        let unmarked = self
-            .listing_failure(None)
-            .filter(|_| self.has_unrecorded_loss(name));
+        let unmarked = self.listing_failure(None).filter(|_| self.has_lost_data);
         match self.hiding_failure(Some(name)).or(unmarked) {
             Some(error) => Err(error.clone()),
             None => Ok(self.queue.wait_as(number, name, level)),
@@ -216,11 +214,6 @@ impl<E: TransferError> Transfers<E> {
     fn hiding_failure(&self, document: Option<&DocumentName>) -> Option<&E> {
         self.listing_failure(document)
             .filter(|_| !self.outlives_storage)
-    }
-
-    /// Returns whether the relay may have lost files of a document's loaded content, whose records still say otherwise.
-    fn has_unrecorded_loss(&self, name: &DocumentName) -> bool {
-        self.has_lost_data && !(self.outlives_storage && self.listing_failure(Some(name)).is_some())
     }
 
     /// Returns whether the relay has all files of the selected documents, and the kept ones are downloaded.
@@ -253,7 +246,7 @@ impl<E: TransferError> Transfers<E> {
         );
         let is_unknown = self.current_scan() == Some(Scan::Loss)
             || lane.is_some_and(|it| it.may_add_unsent)
-            || self.has_unrecorded_loss(name)
+            || self.has_lost_data
             || self.hiding_failure(Some(name)).is_some();
         let saved = match summary {
             _ if queued > 0 || is_unknown => Level::Local,
