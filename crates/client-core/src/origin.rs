@@ -1,4 +1,4 @@
-//! What a stored copy records about the relays that it belongs to.
+//! The record of the relays that a stored copy belongs to.
 
 use driftwood_crdt::VersionVector;
 use driftwood_sync::DocumentName;

@@ -56,7 +56,7 @@ pub fn hides_removed_files(doc: &Doc) -> bool {
     doc.has_erasures() || deletion::is_discarded(doc.version())
 }
 
-/// What a review of a document's files needs to know of its content.
+/// The parts of a document's content that a review of its files needs.
 #[derive(Debug)]
 pub struct Content {
     /// See [`references`].

@@ -31,14 +31,14 @@ pub enum State {
     Refused,
 }
 
-/// What a change of the [`State`] or of the number of peers means for the client.
+/// The effect on the client of a change of the [`State`] or of the number of peers.
 #[derive(Clone, Copy)]
 pub(crate) struct Transition {
     pub(crate) has_first_attempt_failed: bool,
     pub(crate) has_come_online: bool,
 }
 
-/// What the client does about a refused login.
+/// The client's response to a refused login.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LoginRefusal {
     /// It says nothing about the present token.

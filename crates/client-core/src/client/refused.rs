@@ -1,4 +1,4 @@
-//! What a client knows about refused work and lost access, apart from the stored entries.
+//! A client's state of refused work and lost access, apart from the stored entries.
 
 use driftwood_crdt::VersionVector;
 use driftwood_crdt::ordered::BTreeSet;

@@ -1,4 +1,4 @@
-//! What the client knows about the failures of its storage, and when it tries again.
+//! Tracks the failures of the client's storage, and schedules the retries.
 
 use std::time::Duration;
 

@@ -31,7 +31,7 @@ pub struct Document<S: Shell> {
     pub(super) last_progress: RefCell<Progress>,
 }
 
-/// What an open document knows of its stored copy. A background document takes it over to finish the upload.
+/// The state of an open document's stored copy. A background document takes it over to finish the upload.
 #[derive(Default)]
 pub(super) struct CopyState {
     /// The user whose copy this is.

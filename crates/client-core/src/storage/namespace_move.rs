@@ -136,7 +136,7 @@ impl Source {
         if is_in_use && !is_urgent && target.read(|view| view.row(marker()).is_some()).await? {
             return Ok(());
         }
-        // What a tab stores after a move has no metadata, so it is among the copies but not the documents.
+        // Edits that a tab stores after a move have no metadata, so they are among the copies but not the documents.
         if !self.copies.is_empty() {
             let user = &*self.user;
             let shared = [

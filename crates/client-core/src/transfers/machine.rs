@@ -20,7 +20,7 @@ use crate::client::Core;
 use crate::code;
 use crate::progress::Fault;
 
-/// What the transfers need to know about the documents.
+/// The queries that the transfers make about documents.
 pub trait Documents {
     /// Returns whether all changes of an open document are replicated.
     fn is_replicated(&self, name: &DocumentName) -> bool;
@@ -80,7 +80,7 @@ pub struct Transfers<E> {
     /// The listing of the outbox that is due, and the one that is running.
     due_scan: Option<Scan>,
     scan: Option<Scan>,
-    /// What the running one has found, and its first failure.
+    /// The entries that the running listing has found, and its first failure.
     found: Option<Vec<OutboxEntry>>,
     scan_failure: Option<E>,
     /// Why the files of a document, or the outbox for `None`, could not be listed.
