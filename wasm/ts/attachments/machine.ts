@@ -15,7 +15,7 @@ import { isWork, perform } from "./content.js";
 import { isRequest, request, type Route, TransientError } from "./http.js";
 import type { AttachmentStore } from "./store.js";
 
-/** What the commands act on. */
+/** The target of the machine's commands. */
 export interface Shell {
   /** The store for the content of a file. */
   storeOf(document: string, sha256: string): AttachmentStore;

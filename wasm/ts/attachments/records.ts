@@ -66,7 +66,7 @@ interface Copy {
   readonly info: ClientInfo;
 }
 
-/** What the records need from the rest of the client. */
+/** The calls that the records make to the rest of the client. */
 export interface RecordHost {
   /** The store of an open document. */
   openStore(document: string): AttachmentStore | undefined;

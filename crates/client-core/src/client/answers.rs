@@ -64,7 +64,7 @@ impl Answers {
 pub(crate) struct RelayWait {
     /// The end of the running tick.
     pub(crate) due: Time,
-    /// What had been heard, and the progress, at the last look.
+    /// The received answers and the progress at the last check.
     seen: Option<(u32, u64)>,
     silent_ticks: i32,
     idle_ticks: u32,

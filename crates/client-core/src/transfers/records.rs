@@ -115,7 +115,7 @@ pub trait Records<E> {
     }
 }
 
-/// What the machine does with the answer to a request, where the request does not show that.
+/// The machine's next step after an answer, if the request does not imply it.
 pub(super) enum Sequel<E> {
     None,
     /// It ends the file's upload.
